@@ -1,6 +1,7 @@
 """Compares the CPU time of a daemon's start and of frequently used commands: ``python -m bench.startup``.
 
 Each run starts three nodes with encrypted knet, and then runs the commands on one of them. Several builds can be compared.
+The commands run through the launchers that ``corosyncctl install`` writes, in an environment like an installed one.
 """
 
 from __future__ import annotations
@@ -9,8 +10,9 @@ import argparse
 import os
 import resource
 import statistics
-import sys
+import sysconfig
 import time
+import venv
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -62,12 +64,26 @@ def exact_processor_time(pids: Collection[int]) -> float:
     return own + sum(int(ticks) for each in fields for ticks in each[_CHILDREN_TIMES]) / os.sysconf("SC_CLK_TCK")
 
 
-def command_time(node: Node, command: Command) -> float:
+def install_commands(packages: Path, folder: Path) -> None:
+    """Create an environment with a launcher for each command.
+
+    The checkout's own environment would add the import hooks of an editable installation to every start.
+    """
+    venv.create(folder, symlinks=True)
+    (site_packages,) = folder.glob("lib/*/site-packages")
+    (site_packages / "corosyncd.pth").write_text(f"{packages}\n{sysconfig.get_path('purelib')}\n")
+    template = (packages / "corosyncctl/data/command").read_text().replace("@bin@", str(folder / "bin"))
+    for command in COMMANDS:
+        launcher = folder / "bin" / command.words[0]
+        launcher.write_text(template.replace("@module@", command.module))
+        launcher.chmod(0o755)
+
+
+def command_time(node: Node, command: Command, environment: Path) -> float:
     """Run a command once, and return its CPU seconds. Raises LabError if it fails."""
-    script = f"import sys; from {command.module} import main; sys.exit(main())"
-    program = [command.words[0]] if node.upstream else [sys.executable, "-P", "-c", script]
+    name, *arguments = command.words
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    node.run(*program, *command.words[1:])
+    node.run(name if node.upstream else environment / "bin" / name, *arguments)
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
@@ -76,11 +92,13 @@ def measure(side: Side) -> dict[str, float]:
     """Return the CPU seconds of the costliest node's start and of each command that the side has. Raises LabError."""
     with cluster(side.kind, ENCRYPTED, "no", side.packages) as ring:
         ring.wait_formed()
+        environment = ring.lab.folder / "environment"
+        install_commands(side.packages, environment)
         daemons = [ring.daemon(number) for number in NODES]
         seconds = {START: max(map(exact_processor_time, daemons)), START_IN_TICKS: max(map(processor_time, daemons))}
         for command in COMMANDS:
             if command.in_upstream or side.kind != UPSTREAM:
-                calls = [command_time(ring.lab[NODES[0]], command) for _ in range(CALLS)]
+                calls = [command_time(ring.lab[NODES[0]], command, environment) for _ in range(CALLS)]
                 seconds[f"`{' '.join(command.words)}`"] = statistics.median(calls)
         return seconds
 

@@ -12,10 +12,11 @@ from contextlib import closing
 from typing import Self
 
 from coroipc.channel import EVENT_BATCH, HARD_STOP, LIVENESS_INTERVAL, SEND_BATCH, SOFT_STOP, Channel
+from coroipc.client_transport import ClientChannel, ClientTransport
 from coroipc.errors import BadHandle, LibraryError, TimedOut, check
 from coroipc.handshake import BACKLOG_PAUSE, LARGE_MESSAGES, Daemon, locate, shake_hands
 from coroipc.messages import status_of
-from coroipc.system import ClientChannel, ClientTransport, current_system
+from coroipc.system import current_system
 from coroipc.worker import Worker
 
 _SPINS = 3

@@ -27,6 +27,7 @@ def command_line(arguments: Sequence[str] | None) -> Sequence[str]:
     os.environ["PATH"] = os.pathsep.join(dict.fromkeys((*path, *SYSTEM_DIRECTORIES)))
     gc.freeze()  # Avoids a full collection at exit, which takes a tenth of the command's run time.
     gc.set_threshold(_COLLECTION_THRESHOLD)
+    gc.enable()  # The launcher has disabled it for the imports.
     signal.signal(signal.SIGINT, signal.SIG_DFL)
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     for name in ("stdout", "stderr"):

@@ -17,7 +17,7 @@ FIRST_DESCRIPTOR: Final = 1 << 30
 
 
 class SimulatedChannel:
-    """A ``coroipc.system.ClientChannel`` whose rings are queues in memory."""
+    """A ``coroipc.client_transport.ClientChannel`` whose rings are queues in memory."""
 
     def __init__(self, service: str, max_message_size: int, descriptor: int) -> None:
         self.service, self.max_message_size, self._descriptor = service, max_message_size, descriptor

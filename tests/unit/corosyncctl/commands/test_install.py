@@ -236,3 +236,8 @@ def test_the_cleaning_of_tmp_spares_the_link_of_every_service():
     (rules,) = (item.content for item in items(Path("/"), openrc=False) if item.path.parent.name == "tmpfiles.d")
     links = {debian_address(f"/run/{service}") for service in ("cfg", "cmap", "cpg", "quorum", "votequorum")}
     assert {line[2:] for line in rules.splitlines() if line.startswith("x ")} == links
+
+
+def test_a_command_collects_garbage_although_its_launcher_has_disabled_that():
+    program = "import gc; gc.disable(); from corosyncctl.startup import command_line; command_line(None); print(gc.isenabled())"
+    assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout == "True\n"
