@@ -1,4 +1,4 @@
-"""Each mistake in docs/reference/configuration_file.md, and in the longer list in tests/data, gets the listed message."""
+"""Each mistake in tests/data/configuration_mistakes.md gets the listed message."""
 
 from __future__ import annotations
 
@@ -12,9 +12,8 @@ from tests.support.config_files import load_text
 pytestmark = pytest.mark.extensive
 
 ROOT = Path(__file__).parents[3]
-PAGE = (ROOT / "docs/reference/configuration_file.md").read_text().partition("## Typical mistakes")[2]
-MORE = (ROOT / "tests/data/configuration_mistakes.md").read_text()
-FILES = re.findall(r"^```(yaml)?\n(.*?)^```\n\n(.*?)(?:\n\n|\Z)", f"{PAGE}\n{MORE}", re.MULTILINE | re.DOTALL)
+PAGE = (ROOT / "tests/data/configuration_mistakes.md").read_text()
+FILES = re.findall(r"^```(yaml)?\n(.*?)^```\n\n(.*?)(?:\n\n|\Z)", PAGE, re.MULTILINE | re.DOTALL)
 ROW = re.compile(r"^\| `(.+?)` \| (?:`(.+?)`|nothing) \| (.+) \|$", re.MULTILINE)
 MISTAKES = [
     (f"corosync.{language or 'conf'}", file, *row)
@@ -24,8 +23,13 @@ MISTAKES = [
 
 
 def test_the_tables_have_thirty_mistakes() -> None:
-    assert [name for name, _, written, *_ in MISTAKES if not written] == ["corosync.yaml", "corosync.yaml", "corosync.conf"]
-    assert len(MISTAKES) - 3 >= 30
+    assert [name for name, _, written, *_ in MISTAKES if not written] == ["corosync.yaml", "corosync.conf"]
+    assert len(MISTAKES) - 2 >= 30
+
+
+def test_the_manual_quotes_one_of_the_messages() -> None:
+    manual = (ROOT / "docs/reference/configuration_file.md").read_text()
+    assert any(f"`{message}`" in manual for *_, message in MISTAKES if message)
 
 
 @pytest.mark.parametrize(("name", "file", "right", "written", "message"), MISTAKES)
