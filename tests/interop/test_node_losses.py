@@ -301,3 +301,16 @@ def test_ordinary_resources_are_planned_but_not_simulated(predict, monkeypatch, 
     monkeypatch.setattr(forecast, "run", lambda *command, seconds: commands.append(command) or run(*command, seconds=seconds))
     predict(constraints=constraints, nodes="abc")
     assert ["--run" in command for command in commands] == [True] * runs
+
+
+def test_the_scheduler_reads_one_record_for_each_resource_however_many_nodes_have_probed_it(predict, monkeypatch):
+    """Otherwise the verdict would take time in proportion to the square of the number of nodes."""
+    records, schedule = [], forecast._schedule
+
+    def counting(file, *arguments):
+        records.append(len(ElementTree.parse(file).findall("status//lrm_resource[@id='web']")))
+        return schedule(file, *arguments)
+
+    monkeypatch.setattr(forecast, "_schedule", counting)
+    assert not loss_of(predict(nodes="abc")).obstacles
+    assert records == [1, 1, 1]
