@@ -1,12 +1,13 @@
 """Property 17, closed process groups: all members of a group see the same history.
 
-Each member's events are self-consistent (``group_changes``), and every delivered message was sent. Two members that enter a ring
-together then see the same sequence of membership changes and messages, until one exits or is notified that the other has left.
+Each member's events are self-consistent (``group_changes``), and no message is delivered more often than it was sent. Two members
+that enter a ring together then see the same membership changes and messages, until one exits or is notified that the other has left.
 Source: cpg_overview(8), docs/protocol/services.md §3.3; virtual synchrony as in Birman.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -54,6 +55,7 @@ def check(history: History) -> Iterator[Violation]:
     sent = _sent(members)
     for member in members:
         yield from _follow(member, sent)
+    yield from _duplicates(members)
     yield from _compare(history, members, journal.cut)
     if history.quiet is not None and history.quiet.drained_at is not None:
         yield from _own_messages(members)
@@ -98,6 +100,19 @@ def _follow(member: ClientJournal, sent: _Sent) -> Iterator[Violation]:
         if isinstance(told, DeliveredMessage) and told.number == UNKNOWN:
             expected = f"{member}: {told.size} bytes from {told.sender} should match a message that it sent"
             yield PROPERTY.broken(member.node_id, told.time, expected)
+
+
+def _duplicates(members: Sequence[ClientJournal]) -> Iterator[Violation]:
+    """Report a message that a member receives more often than it was sent. If all members do, they still agree."""
+    sent = Counter((member.group, place(member), each.size, each.digest) for member in members for each in member.sent)
+    for member in members:
+        received = Counter[object]()
+        for entry in member.entries:
+            if isinstance(entry, MessageReceived):
+                message = member.group, Address(*entry.sender), entry.size, entry.digest
+                received[message] += 1
+                if received[message] > sent[message] > 0:
+                    yield PROPERTY.broken(member.node_id, entry.time, f"{member}: {_name(entry)} should not be delivered again")
 
 
 def _compare(history: History, members: Sequence[ClientJournal], cut: set[tuple[Place, int, int]]) -> Iterator[Violation]:

@@ -66,6 +66,15 @@ def test_members_that_stay_are_told_one_order(other: tuple[int, int], count: int
     assert len(violations(first, second)) == count
 
 
+@pytest.mark.parametrize(("sendings", "count"), [(1, 2), (2, 0)])
+def test_members_that_agree_on_a_repeated_message_are_right_only_if_it_was_sent_again(sendings, count):
+    first, second = member(1), member(2)
+    first.sent *= sendings
+    for journal in (first, second):
+        journal.entries += [heard(3.0, 1), heard(3.0, 1)]
+    assert len(violations(first, second)) == count
+
+
 @pytest.mark.parametrize(
     ("first", "second", "until", "parted"),
     [
