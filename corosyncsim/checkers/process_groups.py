@@ -1,7 +1,7 @@
 """Property 17, closed process groups: all members of a group see the same history.
 
 Each member's events are self-consistent (``group_changes``), and no message is delivered more often than it was sent. Two members
-that enter a ring together then see the same membership changes and messages, until one exits or is notified that the other has left.
+that enter a ring together then see the same membership changes and messages, until one exits or sees the other leave.
 Source: cpg_overview(8), docs/protocol/services.md §3.3; virtual synchrony as in Birman.
 """
 
