@@ -10,7 +10,8 @@ import pytest
 from hypothesis import settings
 
 # pytest shows the values in a failed assertion only for test files and these helpers.
-pytest.register_assert_rewrite("tests.interop", "tests.unit", "tests.release.restarts", "tests.simulation.replication.steps")
+pytest.register_assert_rewrite("tests.interop", "tests.unit", "tests.release.restarts", "devtools.replication.steps")
+pytest.register_assert_rewrite("tests.support.package_tests", "tests.support.packaged", "devtools.stack")
 
 # A test must not fail merely because the machine is busy.
 settings.register_profile("corosyncd", deadline=None)

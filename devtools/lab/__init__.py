@@ -1,1 +1,1 @@
-"""What the campaigns and benchmarks add to ``corosynclab``: a runner, shaped links and a checker of clients' transcripts."""
+"""What the campaigns and benchmarks add to ``corosynclab``: a runner, shaped links, operated nodes and recording clients."""

@@ -11,9 +11,9 @@ from unittest.mock import patch
 from corosyncctl.__main__ import main
 from corosynclab import DEADLINE, wait_until
 from corosynclab.faults import kill
+from devtools.json_outputs.shapes import checked
 from libcpg import ConfigurationChange, Cpg, Deliver
 from tests.support.groups import join_when_synchronised
-from tests.support.json_shapes import checked
 
 
 def ctl(node, command):

@@ -14,10 +14,10 @@ import pytest
 from corosyncctl.cluster.snapshot import take
 from corosyncctl.tool import Failed
 from corosynclab import DEADLINE, Lab, Node, wait_until
+from devtools.json_outputs.shapes import checked
 from libcpg import Cpg
 from tests.cluster.steps import ctl
 from tests.support.groups import join_when_synchronised
-from tests.support.json_shapes import checked
 
 NODES = [("node1", True, 1), ("node2", True, 1), ("node3", True, 1)]
 NO_KEY = "corosyncctl: there is no key example.answer; corosyncctl map list shows all\n"

@@ -24,7 +24,7 @@ from libcpg import ConfigurationChange, Cpg, Deliver, Reason
 from libquorum import Quorum
 from libvotequorum import Votequorum
 from tests.cluster.steps import joined_cpg
-from tests.data.coroipc_process import RawClient
+from tests.support.coroipc_process import RawClient
 from tests.support.totem_vectors import HEX
 
 pytestmark = pytest.mark.extensive

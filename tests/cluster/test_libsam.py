@@ -13,7 +13,7 @@ from corosynclab import Lab
 from corosynclab.overrides import SHORT_TOKEN
 from libcmap import Cmap
 from libsam import Policy
-from tests.cluster.supervised import (
+from tests.support.supervised import (
     INTERVAL_MS,
     QUORUM_RESTART,
     Supervised,
@@ -37,7 +37,7 @@ def cmap(cluster: Lab) -> Iterator[Cmap]:
 
 def supervised(cluster: Lab, policy: Policy = QUORUM_RESTART, interval_ms: int = INTERVAL_MS) -> Supervised:
     arguments = (str(interval_ms), str(int(policy)))
-    return Supervised(cluster[1].popen(sys.executable, "-m", "tests.cluster.supervised_program", *arguments))
+    return Supervised(cluster[1].popen(sys.executable, "-m", "tests.support.supervised_program", *arguments))
 
 
 @pytest.mark.extensive

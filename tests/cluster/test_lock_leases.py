@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from corosynclab import DEADLINE, wait_until
+from devtools.replication.previous import ARCHIVE
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, Holder, Lock, LockLost, ReplicatedDictionary
-from tests.simulation.replication.previous import ARCHIVE
 from tests.support.leases import outlast_a_bystander_after_a_reload
 
 pytestmark = pytest.mark.extensive

@@ -17,6 +17,7 @@ import pytest
 import uvloop
 
 from corosynclab import DEADLINE, wait_until
+from devtools.replication.steps import Journal
 from libcpg import BadOperation, InvalidParameter, NotSupported, TimedOut
 from libcpg.replication import (
     AsyncLock,
@@ -34,7 +35,6 @@ from libcpg.replication import (
 )
 from libcpg.replication.state import dictionary as dictionary_state
 from libcpg.replication.state.commands import write_command
-from tests.simulation.replication.steps import Journal
 
 FORKING = """import os, libcpg
 from libcpg.replication import Lock, ReplicatedDictionary

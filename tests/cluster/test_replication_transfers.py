@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from corosynclab import DEADLINE
-from tests.simulation.replication.previous import ARCHIVE
+from devtools.replication.previous import ARCHIVE
 
 pytestmark = pytest.mark.extensive
 

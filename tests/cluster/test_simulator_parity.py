@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from corosynclab import DEADLINE
-from tests.data import leader_application
+from tests.cluster import leader_application
 
 
 async def leadership_moves(cluster, start, folder):

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from coroipc.handshake import REQUEST
 from coroipc.messages import request, response
-from tests.data.coroipc_process import PATIENCE, RawClient, ServerProcess, raw_connection, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS
+from tests.support.coroipc_process import PATIENCE, RawClient, ServerProcess, raw_connection, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS
 from tests.support.series import examples
 
 GOOD = request(COUNT)

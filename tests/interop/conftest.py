@@ -10,10 +10,10 @@ import pytest
 
 from corosynclab import Lab
 from corosynclab.namespaces import missing_requirements
+from devtools.lab.transcripts import compile_participant
 from libcmap import Cmap
 from tests.interop.clients import NODES, Clients
 from tests.interop.labs import running_lab
-from tests.interop.transcripts import compile_participant
 
 DAEMONS = ("upstream", "corosyncd")
 """Tests that use ``lab`` run against both."""

@@ -11,9 +11,9 @@ import pytest
 
 from corosynclab import wait_until
 from corosynclab.waiting import execute
+from devtools.lab.operated import operated, unconfigured_hosts
 from tests.interop.commands import QUORUM_WATCH, finish, kill_after, run
 from tests.interop.labs import wait_links_up
-from tests.interop.operated import operated, unconfigured_hosts
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(1200)]
 

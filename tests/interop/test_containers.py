@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 
 pytestmark = pytest.mark.interop
 

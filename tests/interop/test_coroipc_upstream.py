@@ -18,7 +18,7 @@ from devtools.lab.shaping import compile_program
 
 pytestmark = pytest.mark.interop
 
-DATA = Path(__file__).resolve().parents[1] / "data"
+HERE = Path(__file__).resolve().parent
 PATIENCE = 30.0
 GET = 2
 
@@ -51,7 +51,7 @@ def test_our_client_makes_a_thousand_gets_from_an_upstream_daemon(node: Node) ->
 @pytest.fixture
 def served(node: Node) -> Iterator[Node]:
     """A node where our server plays cmap."""
-    script = DATA / "coroipc_cmap_server.py"
+    script = HERE / "coroipc_cmap_server.py"
     server = node.popen(sys.executable, script, stderr=subprocess.DEVNULL)
     assert server.stdout is not None
     assert server.stdout.readline() == "ready\n"
@@ -67,5 +67,5 @@ def test_cmapctl_reads_a_key_from_our_server(served: Node) -> None:
 
 
 def test_a_c_program_makes_a_thousand_gets_and_takes_more_events_than_a_ring_holds(served: Node, tmp_path: Path) -> None:
-    program = compile_program(DATA / "coroipc_cmap_client.c", tmp_path, "cmap")
+    program = compile_program(HERE / "coroipc_cmap_client.c", tmp_path, "cmap")
     assert served.run(program, timeout=PATIENCE).stdout == "1001 gets, 2000 events\n"

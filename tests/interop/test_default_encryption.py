@@ -5,8 +5,8 @@ import re
 import pytest
 
 from corosynclab.lab import ENCRYPTED_KNET
+from devtools.lab.operated import operated
 from tests.interop.labs import statistic
-from tests.interop.operated import operated
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive]
 UNSTATED = "does not say whether to encrypt"

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from corosynclab import wait_until
+from devtools.lab.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in, unconfigured_hosts
 from tests.interop.commands import QUORUM_WATCH, finish, kill_after, run
-from tests.interop.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in, unconfigured_hosts
 from tests.interop.service_manager import RUNTIME, service_manager
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1200)]

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 import pytest
 
 from corosynclab import wait_until
+from devtools.lab.operated import DEVICE_PID, SERVER_PID, end, operated, pid_in
 from tests.interop.commands import QUORUM_WATCH, finish, run
-from tests.interop.operated import DEVICE_PID, SERVER_PID, end, operated, pid_in
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(600)]
 

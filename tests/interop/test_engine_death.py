@@ -19,6 +19,7 @@ import pytest
 
 from coroipc.errors import LibraryError, TryAgain
 from corosynclab import DEADLINE, Lab, LabError, Node, wait_until
+from devtools.lab.transcripts import Member, left_of
 from libquorum import NodeListNotification, Quorum, QuorumNotification, Track
 from tests.interop.clients import Clients
 from tests.interop.labs import new_lab, ring_id
@@ -32,7 +33,6 @@ from tests.interop.traffic import (
     split,
     wait_group,
 )
-from tests.interop.transcripts import Member, left_of
 from tests.support.bystander import bystander
 from tests.support.engine_calls import LIBRARIES, RETURN_SECONDS, answered, wait_closed
 from tests.support.series import series

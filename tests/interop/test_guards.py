@@ -12,10 +12,10 @@ import pytest
 
 from corosynclab import Node, wait_until
 from libsam import Policy
-from tests.cluster.supervised import Supervised
 from tests.interop.labs import new_lab, running_lab
 from tests.interop.tool_output import CMAP, dump
 from tests.support.series import series
+from tests.support.supervised import Supervised
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
@@ -55,7 +55,7 @@ def test_a_stopped_supervisor_and_a_failed_reading_are_noticed(kind: str, node: 
     node.lab.start()
     if kind == "corosyncd":
         wait_until(lambda: _read(dog).startswith(b"\0"), "a sign of life", explain=node.log)
-    command = ("-m", "tests.cluster.supervised_program", str(INTERVAL_MS), str(int(Policy.QUIT | Policy.CMAP)))
+    command = ("-m", "tests.support.supervised_program", str(INTERVAL_MS), str(int(Policy.QUIT | Policy.CMAP)))
     program = Supervised(node.popen(sys.executable, *command))
     program.expect("started")
     os.kill(program.supervisor, signal.SIGSTOP)

@@ -12,7 +12,7 @@ from hashlib import sha256
 import pytest
 
 from corosynclab import wait_until
-from tests.interop.operated import PROGRAMS, operated
+from devtools.lab.operated import PROGRAMS, operated
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 on_demand = pytest.mark.extensive

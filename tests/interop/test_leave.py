@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 from tests.interop.service_manager import RUNTIME, service_manager
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(120)]

@@ -8,20 +8,20 @@ import pytest
 
 from corosynclab import Lab, wait_until
 from libcmap import Cmap
-from tests.cluster.supervised import (
+from tests.interop.clients import NODES
+from tests.support.supervised import (
     INTERVAL_MS,
     QUORUM_RESTART,
     Supervised,
     check_that_a_hung_program_is_restarted,
     check_that_a_program_marked_failed_stays_in_the_map,
 )
-from tests.interop.clients import NODES
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 
 def supervised(lab: Lab) -> Supervised:
-    program = (sys.executable, "-m", "tests.cluster.supervised_program", str(INTERVAL_MS), str(int(QUORUM_RESTART)))
+    program = (sys.executable, "-m", "tests.support.supervised_program", str(INTERVAL_MS), str(int(QUORUM_RESTART)))
     return Supervised(lab[1].popen(*program))
 
 

@@ -10,6 +10,7 @@ import pytest
 from corosynclab import Lab, Node, wait_until
 from corosynclab.lab import ENCRYPTED_KNET
 from corosynclab.overrides import NO_REAL_TIME
+from devtools.lab.transcripts import joined_of, left_of
 from tests.interop.labs import statistic
 from tests.interop.traffic import (
     COUNT,
@@ -25,7 +26,6 @@ from tests.interop.traffic import (
     wait_delivered,
     wait_group,
 )
-from tests.interop.transcripts import joined_of, left_of
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]

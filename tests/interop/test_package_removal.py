@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 from tests.support.checkout import ROOT
 from tests.support.packaged_example import EXAMPLE
 

@@ -11,9 +11,9 @@ import pytest
 
 from corosynclab import Lab, wait_until
 from corosynclab.overrides import NO_REAL_TIME
-from tests.interop.browser import chromium
-from tests.interop.live_page import serve, shows
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
+from tests.support.browser import chromium
+from tests.support.live_page import serve, shows
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(400)]
 

@@ -17,10 +17,10 @@ from corosyncctl.monitor import overview, server
 from corosyncctl.monitor import sampler as sampling
 from corosyncctl.monitor.readings import Reading
 from corosynclab import wait_until
-from tests.interop.browser import chromium
-from tests.interop.live_page import shows
+from tests.support.browser import chromium
 from tests.support.checkout import ROOT
-from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, changed, record, view
+from tests.support.live_page import shows
+from tests.support.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, changed, record, view
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(200)]
 

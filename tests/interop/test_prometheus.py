@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from corosynclab import wait_until
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(600)]
 

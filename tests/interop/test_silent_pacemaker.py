@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 from tests.interop.pacemaker import Pacemaker
 from tests.interop.pacemaker_cluster import MONITOR, online
 

@@ -19,11 +19,11 @@ import pytest
 
 from corosyncd import VERSION
 from corosynclab import DEADLINE, Lab, Node, wait_until
+from devtools.lab.transcripts import Member
 from libvotequorum import ExpectedVotesNotification, Track, Votequorum
 from tests.interop.clients import NODES
 from tests.interop.labs import running_lab, upstream_is_3_2
 from tests.interop.tool_output import CFG, CMAP, CPG, QUORUM, dump, mask
-from tests.interop.transcripts import Member
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

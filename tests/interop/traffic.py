@@ -7,7 +7,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from corosynclab import Lab, Node
-from tests.interop.transcripts import MEMBERS, MESSAGE, Member, members_of
+from devtools.lab.transcripts import MEMBERS, MESSAGE, Member, members_of
 
 COUNT = 400
 """Messages per client and round."""

@@ -14,7 +14,7 @@ from bench.pacemaker.cluster import CLUSTERS, CONFIGURATION
 from bench.pacemaker.hosts import AGENTS, SEED, history, now
 from corosynclab import DEADLINE, wait_until
 from corosynclab.namespaces import Namespaces
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release import packages
 from tests.release.cache import CHECKOUT
 

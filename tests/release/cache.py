@@ -10,7 +10,7 @@ from pathlib import Path
 
 from corosyncd import OLDEST_RELEASE
 from corosynclab import LabError
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 
 CHECKOUT = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("RELEASE_CACHE") or "/var/cache/corosyncd-release-check")

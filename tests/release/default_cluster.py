@@ -3,7 +3,7 @@
 import shutil
 from pathlib import Path
 
-from tests.interop.operated import Operated
+from devtools.lab.operated import Operated
 
 
 def set_up(cluster):

@@ -3,7 +3,7 @@
 import contextlib
 import shutil
 
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release import packages
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
 

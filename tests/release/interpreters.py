@@ -1,10 +1,8 @@
 """Builds of Python other than the distribution's, and virtual environments."""
 
-import re
-
 from tests.release.cache import CHECKOUT, cached, shell
+from tests.support.checkout import SUPPORTED
 
-SUPPORTED = re.findall(r"Python :: (3\.\d+)", (CHECKOUT / "pyproject.toml").read_text())
 OLDEST, NEWEST = SUPPORTED[0], SUPPORTED[-1]
 
 

@@ -1,11 +1,11 @@
 """The software of booted machines: a cluster's root file system, and the packages that they migrate between."""
 
-from tests.interop.packaged import DEBIAN
 from tests.release.cache import CHECKOUT, OLDEST_COMMIT, build, debian, oldest_release, source_files
 from tests.release.ledger import git
+from tests.support.packaged import DEBIAN
 
 RELEASE = "bookworm"
-PRODUCT = (":!tests", ":!docs", ":!bench")
+PRODUCT = (":!tests", ":!docs", ":!bench", ":!devtools")
 """The pathspecs of the files whose change rebuilds a package."""
 PURE = """
 ln -sf /bin/true /usr/bin/dh_strip_nondeterminism  # It only normalises timestamps, and takes a third of the time.

@@ -3,10 +3,10 @@
 import tempfile
 import time
 
-from tests.interop.browser import chromium
-from tests.interop.live_page import serve, shows
-from tests.interop.operated import operated
+from devtools.lab.operated import operated
 from tests.release.cache import CHECKOUT
+from tests.support.browser import chromium
+from tests.support.live_page import serve, shows
 
 SCENE_SECONDS = 25
 """How long each state lasts, so that the timeline and the plots have something to show."""

@@ -8,7 +8,7 @@ import subprocess
 import threading
 
 from corosynclab import LabError
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release.cache import CHECKOUT, debian, shell
 
 TIME_LIMIT = 600

@@ -5,53 +5,20 @@ use the documentation addresses. A sample is a ``console`` block whose first lin
 """
 
 import contextlib
-import re
 import shutil
 import tempfile
 from pathlib import Path
 
 from corosynclab import wait_until
 from corosynclab.namespaces import Namespaces
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release import picture
 from tests.release.booted import FILES, SSH, shell
 from tests.release.cache import CHECKOUT
 from tests.release.fresh_host import INSTALL, fresh_host
+from tests.support.samples import ADDRESSES, DOCTOR, EXPLAIN, PAGES, RESTART, SETUP, STATUS, abridged, with_sample
 
-ADDRESSES = {"node1": "192.0.2.11", "node2": "192.0.2.12", "node3": "192.0.2.13"}
-SETUP = "corosyncctl setup " + " ".join(f"{name}={address}" for name, address in ADDRESSES.items())
-STATUS = "corosyncctl status"
-DOCTOR = "corosyncctl doctor"
-RESTART = "corosyncctl restart node2"
-EXPLAIN = "corosyncctl explain node3 --ssh"
-PAGES = {
-    SETUP: "docs/start/install.md",
-    STATUS: "README.md",
-    DOCTOR: "docs/howto/troubleshooting.md",
-    RESTART: "docs/howto/restarting.md",
-    EXPLAIN: "docs/howto/troubleshooting.md",
-}
-"""The page that shows each command."""
-PROMPT = "root@node1:~# "
-DIFF = re.compile(r"^@@ .*\n(?:\+.*\n)+", re.MULTILINE)
-"""The new file that ``setup`` prints."""
-PASSED = re.compile(r"^(PASS .*\n)(?:PASS .*\n){2,}(PASS .*\n)", re.MULTILINE)
-"""A series of checks that ``doctor`` has passed."""
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
-
-
-def abridged(output):
-    """Return the output without the file that ``setup`` prints, and with only the ends of each series of passed checks."""
-    return PASSED.sub(r"\1…\n\2", DIFF.sub("…\n", output))
-
-
-def with_sample(page, command, output):
-    """Return the text of a page with new output for this command. Raises ValueError unless the page shows it exactly once."""
-    head = f"```console\n{PROMPT}{command}\n"
-    text, count = re.subn(rf"{re.escape(head)}.*?^```$", lambda _: f"{head}{output}```", page, flags=re.DOTALL | re.MULTILINE)
-    if count != 1:
-        raise ValueError(f"expected one console block for {command}, got {count}")
-    return text
 
 
 @contextlib.contextmanager

@@ -9,12 +9,12 @@ import pytest
 
 from corosyncd import OLDEST_RELEASE, VERSION
 from corosynclab import wait_until
-from tests.interop.machine import NAME, Machine
-from tests.interop.packaged import DEBIAN, SERVICES, STOCK, enabled, install, migrate, running, wait_online
-from tests.interop.test_package import *  # noqa: F403 - its tests, which use the fixture ``installed`` of this module
+from devtools.hosts.container import NAME, Machine
 from tests.release import packages
 from tests.release.booted import shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
+from tests.support.package_tests import *  # noqa: F403 - they use the fixture ``installed`` of this module
+from tests.support.packaged import DEBIAN, SERVICES, STOCK, enabled, install, migrate, running, wait_online
 
 pytestmark = pytest.mark.timeout(2 * TIME_LIMIT)
 

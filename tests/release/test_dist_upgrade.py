@@ -6,11 +6,11 @@ import pytest
 
 from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
-from tests.interop.machine import NAME, Machine
-from tests.interop.packaged import DEBIAN, check_nothing_is_left, check_unit, running, wait_online
+from devtools.hosts.container import NAME, Machine
 from tests.release import packages
 from tests.release.booted import shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian
+from tests.support.packaged import DEBIAN, check_nothing_is_left, check_unit, running, wait_online
 
 SOURCE = "deb [trusted=yes] file:/srv/corosyncd ./"
 INSTALL = "apt-get install --yes corosyncd corosyncd-compiled"

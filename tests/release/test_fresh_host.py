@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.interop.machine import NAME, Machine
-from tests.interop.packaged import running, wait_online
+from devtools.hosts.container import NAME, Machine
 from tests.release.booted import shell
 from tests.release.fresh_host import INSTALL, PACEMAKER, fresh_host
+from tests.support.packaged import running, wait_online
 
 SETUP = f"corosyncctl setup --name web {NAME}=127.0.0.1"
 PROXMOX = """

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.interop.machine import NAME, Machine
+from devtools.hosts.container import NAME, Machine
 from tests.release.cache import CHECKOUT, TIME_LIMIT, copy_source, debian, shell
 from tests.release.interpreters import NEWEST, conda_forge, encrypted_ring, environment
 

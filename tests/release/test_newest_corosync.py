@@ -1,6 +1,6 @@
 """Mixed rings with Corosync 3.1.10, the version of Proxmox VE 9, from Debian 14's package."""
 
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release.cache import TIME_LIMIT, copy_source, debian
 from tests.release.steps import C_CLIENTS
 

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from corosynclab import wait_until
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release import packages
 from tests.release.booted import COMMAND_SECONDS, booted_cluster, shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT

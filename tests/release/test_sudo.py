@@ -8,7 +8,7 @@ import shutil
 import pytest
 
 from corosynclab.namespaces import Namespaces
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release.booted import SSH, shell
 from tests.release.cache import CHECKOUT
 from tests.release.fresh_host import INSTALL, fresh_host

@@ -21,10 +21,10 @@ from corosyncsim.network import Conditions
 from corosyncsim.plan import faults
 from corosyncsim.plan.faults import Fault, Load, Plan
 from corosyncsim.run import execute
+from devtools.replication.defects import DEFECTS as REPLICATION_DEFECTS
 from devtools.simulator.defects.mutations import NAMES
 from devtools.simulator.defects.ring import DEFECTS, Defect
 from tests.simulation.failover_scenarios import LIGHT, SHORT_TIMEOUTS, found, suspecting
-from tests.simulation.replication.defects import DEFECTS as REPLICATION_DEFECTS
 from tests.support.series import series
 
 NODES = (1, 2, 3)

@@ -7,17 +7,17 @@ from random import Random
 
 import pytest
 
+from devtools.replication.budgets import Budgets
+from devtools.replication.defects import DEFECTS
+from devtools.replication.deployments import Deployments
+from devtools.replication.healthy import Healthy
+from devtools.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
+from devtools.replication.simulation import DurableSimulation, Simulation
+from devtools.replication.steps import begin, submit
+from devtools.replication.updates import Updates
+from devtools.replication.world import World
 from libcpg.replication import Core
 from libcpg.replication.state.commands import write_command
-from tests.simulation.replication.budgets import Budgets
-from tests.simulation.replication.defects import DEFECTS
-from tests.simulation.replication.deployments import Deployments
-from tests.simulation.replication.healthy import Healthy
-from tests.simulation.replication.linearizability import Grant, Operation, is_linearizable, step, token_violations
-from tests.simulation.replication.simulation import DurableSimulation, Simulation
-from tests.simulation.replication.steps import begin, submit
-from tests.simulation.replication.updates import Updates
-from tests.simulation.replication.world import World
 from tests.support.series import series
 
 SEEDS_OF_DEFECTS = {

@@ -1,8 +1,8 @@
-"""The exhaustive check of elections, with small bounds. `python -m tests.simulation.replication.model` has the larger ones."""
+"""The exhaustive check of elections, with small bounds. `python -m devtools.replication.model` has the larger ones."""
 
 import pytest
 
-from tests.simulation.replication.model import FOUR, MUTANTS, SMALL, Model, NoLastPromiseCheck
+from devtools.replication.model import FOUR, MUTANTS, SMALL, Model, NoLastPromiseCheck
 
 TWO_LEADERS = [
     "1 calls a ballot for epoch 3",

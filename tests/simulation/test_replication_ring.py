@@ -4,10 +4,10 @@ import math
 
 import pytest
 
+from devtools.replication.simulation import RESUME_SECONDS
 from libcpg.replication import Core, State
 from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.simulation import RESUME_SECONDS
 
 STEP = 0.05
 

@@ -2,13 +2,13 @@
 
 import pytest
 
+from devtools.replication.previous import previous
+from devtools.replication.steps import Journal, ask, data, read, states, submit, write
+from devtools.replication.world import World
 from libcpg.replication import Entry, State
 from libcpg.replication.protocol import wire
 from libcpg.replication.state.commands import update_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.previous import previous
-from tests.simulation.replication.steps import Journal, ask, data, read, states, submit, write
-from tests.simulation.replication.world import World
 
 
 @pytest.mark.extensive

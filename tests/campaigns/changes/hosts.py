@@ -15,7 +15,7 @@ from corosyncd.config.packaged_example import is_packaged_example
 from corosynclab import Lab, LabError, wait_until
 from corosynclab.processes import remove_shared_files
 from corosynclab.waiting import execute
-from tests.interop.operated import PROGRAMS, Operated, is_alive
+from devtools.lab.operated import PROGRAMS, Operated, is_alive
 from tests.interop.pacemaker import missing_packages
 
 STAND_INS = Path(__file__).with_name("programs")

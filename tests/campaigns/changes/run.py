@@ -10,10 +10,10 @@ from random import Random
 
 from corosyncctl.tool import UNREACHABLE
 from corosynclab import wait_until
+from devtools.lab.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in
 from tests.campaigns.changes import files
 from tests.campaigns.changes.commands import HOSTS, LINKS, SERVER, Chooser, first_configuration
 from tests.campaigns.changes.observer import Observer
-from tests.interop.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in
 
 COMMAND_SECONDS = 300
 FAULTS = ("daemon down", "host down", "ring cut", "network cut")

@@ -1,4 +1,4 @@
-"""Incrementally parses the output of the test clients (tests/interop/participant.c and .py, tests/campaigns/chaos/watcher.py)."""
+"""Incrementally parses the output of the test clients (devtools/lab/participant.c and .py, tests/campaigns/chaos/watcher.py)."""
 
 from __future__ import annotations
 

@@ -23,6 +23,7 @@ from corosyncsim.checkers.overlap import longest_overlap
 from corosyncsim.checkers.quorum import Belief
 from corosyncsim.checkers.violation import Violation
 from corosyncsim.record.history import Quiet
+from devtools.lab.transcripts import compile_participant
 from tests.campaigns.chaos import checks, known_upstream_bugs
 from tests.campaigns.chaos.knet_cycles import CycleCounter
 from tests.campaigns.chaos.leaks import Ledger, left_in_shared_memory
@@ -31,7 +32,6 @@ from tests.campaigns.chaos.transcripts import Transcript, around, beliefs
 from tests.campaigns.chaos.workload import KINDS, Member, Workload
 from tests.campaigns.plan import Fault, Kind
 from tests.campaigns.timeline import Timeline
-from tests.interop.transcripts import compile_participant
 
 TOTEM: Final[dict[str, dict[str, object]]] = {
     "udpu": {"transport": "udpu", **SHORT_TOKEN},

@@ -47,7 +47,7 @@ class Member:
         self.transcript = Transcript(path)
         command: list[str | Path] = [participant, group, "timed"]
         if kind == "python":
-            command = [sys.executable, "-m", "tests.interop.participant", group, "timed"]
+            command = [sys.executable, "-m", "devtools.lab.participant", group, "timed"]
         with path.open("w") as output:
             # nsenter and env both exec, so this is the client's pid.
             self.process = node.popen(*command, stdout=output, stderr=subprocess.STDOUT)

@@ -22,6 +22,7 @@ from corosynclab import DEADLINE, Lab, LabError, Node
 from corosynclab.faults import ActiveFault
 from corosynclab.lab import corosync_conf, merged
 from corosynclab.overrides import FEW_IDLE_ROTATIONS, NO_REAL_TIME
+from devtools.lab.operated import Operated
 from devtools.lab.shaping import shape
 from libquorum import Quorum, QuorumNotification, Track
 from libvotequorum import Info, InfoFlag, Votequorum
@@ -35,7 +36,6 @@ from tests.campaigns.diagnosis.incidents import Incident
 from tests.campaigns.diagnosis.views import Command, View
 from tests.campaigns.plan import Kind
 from tests.campaigns.timeline import Timeline
-from tests.interop.operated import Operated
 
 STEP_SECONDS: Final = 0.05
 POLL_SECONDS: Final = 0.5

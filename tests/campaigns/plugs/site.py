@@ -6,10 +6,10 @@ from xml.etree import ElementTree
 
 from bench.pacemaker.hosts import Host, history
 from corosynclab import wait_until
+from devtools.json_outputs.shapes import checked
+from devtools.lab.operated import SERVER_PID, end, operated
 from tests.campaigns.changes.hosts import EXAMPLE, EXAMPLE_CIB
 from tests.campaigns.changes.world import COMMAND_SECONDS, SETTLE_SECONDS
-from tests.interop.operated import SERVER_PID, end, operated
-from tests.support.json_shapes import checked
 
 MEMBERS, REMOTE, ARBITER = (1, 2, 3), 4, 5
 """The numbers of the hosts. The arbiter has no init system."""

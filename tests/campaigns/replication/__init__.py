@@ -1,1 +1,1 @@
-"""Runs libcpg.replication on a real mixed ring under faults. Its checker is in tests/simulation/replication."""
+"""Runs libcpg.replication on a real mixed ring under faults. Its checker is in devtools/replication."""

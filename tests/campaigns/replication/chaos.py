@@ -14,7 +14,7 @@ from random import Random
 from corosynclab import Lab, faults, wait_until
 from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
 from devtools.lab import runner
-from tests.simulation.replication.linearizability import Grant, Operation, token_violations, violations
+from devtools.replication.linearizability import Grant, Operation, token_violations, violations
 
 RESUME_SECONDS = 2.0
 

@@ -9,7 +9,7 @@ import shutil
 
 from corosynclab import wait_until
 from corosynclab.namespaces import Namespaces
-from tests.interop.machine import Machine
+from devtools.hosts.container import Machine
 from tests.release import packages
 from tests.release.booted import PROBE_SECONDS, SSH, shell
 from tests.release.cache import CHECKOUT

@@ -5,8 +5,8 @@ from collections import defaultdict
 from contextlib import suppress
 from unittest.mock import patch
 
+from devtools.replication.previous import previous
 from libcpg import CorosyncError, replication
-from tests.simulation.replication.previous import previous
 
 STANDARD = 3.65
 """The token timeout of three nodes with the default settings."""

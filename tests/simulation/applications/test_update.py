@@ -7,11 +7,11 @@ from contextlib import aclosing, suppress
 import pytest
 
 from corosyncsim import simulate
+from devtools.replication.previous import previous
 from libcpg import BadOperation, InvalidParameter, LibraryError, NameTooLong, QueueFull, TimedOut, TooBig, replication
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, CommandFailed, Entry, LockLost, watch
 from libcpg.replication.state import dictionary as state
 from libcpg.replication.state import sorted_items
-from tests.simulation.replication.previous import previous
 
 ACCOUNTS = {f"account/{number}": b"100" for number in range(4)}
 simulation = pytest.mark.simulation

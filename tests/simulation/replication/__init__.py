@@ -1,1 +1,1 @@
-"""Verification of libcpg.replication in virtual time: a linearizability checker, a model and a simulator."""
+"""The command that runs the scenarios of ``devtools.replication``."""

@@ -7,13 +7,13 @@ import sys
 from collections import Counter
 
 from devtools.lab.runner import positive
+from devtools.replication.budgets import Budgets
+from devtools.replication.defects import DEFECTS
+from devtools.replication.deployments import Deployments
+from devtools.replication.healthy import Healthy
+from devtools.replication.simulation import DurableSimulation, Simulation
+from devtools.replication.updates import Updates
 from libcpg.replication import Core
-from tests.simulation.replication.budgets import Budgets
-from tests.simulation.replication.defects import DEFECTS
-from tests.simulation.replication.deployments import Deployments
-from tests.simulation.replication.healthy import Healthy
-from tests.simulation.replication.simulation import DurableSimulation, Simulation
-from tests.simulation.replication.updates import Updates
 
 SCENARIOS = {
     "faults": Simulation,

@@ -6,8 +6,8 @@ from contextlib import contextmanager
 
 from coroipc.library import BlockingLibrary, Call
 from coroipc.messages import request
-from tests.data.coroipc_process import PATIENCE, SERVICE
-from tests.data.coroipc_server import ECHO
+from tests.support.coroipc_process import PATIENCE, SERVICE
+from tests.support.coroipc_server import ECHO
 
 
 @contextmanager

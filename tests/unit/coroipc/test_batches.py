@@ -10,8 +10,8 @@ from coroipc.async_library import AsyncLibrary
 from coroipc.channel import READ_AHEAD_BYTES, SEND_BATCH
 from coroipc.errors import BadHandle, InheritedConnection, TimedOut, TooBig, TryAgain
 from coroipc.messages import request, response
-from tests.data.coroipc_process import PATIENCE, SERVICE, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FLOW
+from tests.support.coroipc_process import PATIENCE, SERVICE, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS, FLOW
 from tests.unit.coroipc.connections import library, stopped, succeeds_in_child
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")

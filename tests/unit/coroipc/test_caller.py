@@ -14,8 +14,8 @@ import pytest
 
 from coroipc.errors import BadHandle, LibraryError, NotExist, TimedOut, TooBig, TryAgain
 from coroipc.messages import request, response, status_of
-from tests.data.coroipc_process import PATIENCE, ServerProcess, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FAIL, FLOW, LATE, SILENCE
+from tests.support.coroipc_process import PATIENCE, ServerProcess, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS, FAIL, FLOW, LATE, SILENCE
 from tests.support.descriptors import baseline_descriptors
 
 

@@ -15,8 +15,8 @@ from coroipc.channel import Channel
 from coroipc.errors import BadHandle, BadOperation, InheritedConnection, TimedOut
 from coroipc.library import Call
 from coroipc.messages import request, response
-from tests.data.coroipc_process import PATIENCE, SERVICE, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS, SILENCE
+from tests.support.coroipc_process import PATIENCE, SERVICE, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS, SILENCE
 from tests.unit.coroipc.connections import library, steps, stopped, succeeds_in_child
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*use of fork:DeprecationWarning")

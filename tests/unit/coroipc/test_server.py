@@ -27,8 +27,8 @@ from coroipc.server.files import ConnectionFiles, pid_namespace, sweep
 from coroipc.server.listener import close_listener, listen
 from coroipc.server.pending_handshakes import PendingHandshakes
 from coroipc.server.server import Server
-from tests.data.coroipc_process import PATIENCE, ROOT, SERVICE, ServerProcess, raw_connection, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS, FLOW, RAISE
+from tests.support.coroipc_process import PATIENCE, ROOT, SERVICE, ServerProcess, raw_connection, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS, FLOW, RAISE
 
 LIMITS = {"overflow_limit": 1 << 20, "user_connection_limit": 512}
 

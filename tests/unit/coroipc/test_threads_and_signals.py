@@ -18,8 +18,8 @@ from coroipc.channel import Channel
 from coroipc.errors import BadHandle, LibraryError, TooBig
 from coroipc.library import BlockingLibrary
 from coroipc.messages import request, response
-from tests.data.coroipc_process import PATIENCE, ServerProcess, running_server
-from tests.data.coroipc_server import COUNT, ECHO, EVENTS
+from tests.support.coroipc_process import PATIENCE, ServerProcess, running_server
+from tests.support.coroipc_server import COUNT, ECHO, EVENTS
 from tests.support.descriptors import baseline_descriptors
 
 pytestmark = pytest.mark.extensive

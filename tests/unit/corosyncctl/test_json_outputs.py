@@ -6,7 +6,7 @@ import pytest
 
 from corosyncctl.commands.arguments import parser
 from devtools.json_outputs import OUTPUTS, Groups
-from tests.support.json_shapes import deviations
+from devtools.json_outputs.shapes import deviations
 
 
 def commands_with_json(command, words=()):

@@ -6,8 +6,8 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.cluster.timers import STANDARD
-from tests.release.samples import ADDRESSES, PAGES, PROMPT, SETUP, abridged, with_sample
 from tests.support.checkout import ROOT
+from tests.support.samples import ADDRESSES, PAGES, PROMPT, SETUP, abridged, with_sample
 
 
 def sample(command):

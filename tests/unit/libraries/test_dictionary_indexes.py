@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from devtools.replication.previous import previous
 from libcpg.replication import Watch
 from libcpg.replication.protocol.log import COVER_ENTRIES, Log
 from libcpg.replication.protocol.wire import ENTRY, pack_list
@@ -15,7 +16,6 @@ from libcpg.replication.state import sorted_items
 from libcpg.replication.state.commands import Operation, extended_command, swap_command, update_command, write_command
 from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import shared_owner
-from tests.simulation.replication.previous import previous
 from tests.support.work import lines_run
 
 OWNERS = ((1, 1 << 63), (2, 5))

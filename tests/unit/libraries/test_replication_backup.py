@@ -8,14 +8,14 @@ from functools import partial
 
 import pytest
 
+from devtools.replication.steps import ask, data, formed, restart, states, submit
+from devtools.replication.world import World
 from libcpg import InvalidParameter
 from libcpg.replication import State
 from libcpg.replication.disk.backup import write_backup
 from libcpg.replication.disk.database import peek
 from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import ask, data, formed, restart, states, submit
-from tests.simulation.replication.world import World
 
 
 @pytest.mark.extensive

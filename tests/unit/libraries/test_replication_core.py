@@ -2,12 +2,12 @@
 
 import pytest
 
+from devtools.replication.steps import Journal, begin, formed, kind_of, raising, read, states, submit
+from devtools.replication.world import FAILURE_TIMEOUT, World
 from libcpg import BadHandle, BadOperation, Deliver, InvalidParameter, TooBig, TryAgain
 from libcpg.replication import CommandFailed, Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.protocol import submissions
 from libcpg.replication.protocol.wire import HEADER, Kind
-from tests.simulation.replication.steps import Journal, begin, formed, kind_of, raising, read, states, submit
-from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
 @pytest.mark.parametrize("replicas", [1, 2, 3, 9])

@@ -16,11 +16,11 @@ from typing import NamedTuple
 import pytest
 
 from corosyncsim.applications.host import _connect_without_syncs
+from devtools.replication.steps import Journal, submit
+from devtools.replication.world import World
 from libcpg import BadOperation
 from libcpg.replication import State
 from libcpg.replication.disk.backup import write_backup
-from tests.simulation.replication.steps import Journal, submit
-from tests.simulation.replication.world import World
 
 pytestmark = pytest.mark.extensive
 

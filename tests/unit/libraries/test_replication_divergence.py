@@ -4,13 +4,13 @@ import errno
 
 import pytest
 
+from devtools.replication.steps import Journal, begin, data, formed, raising, read, restart, states, submit, watch_stops
+from devtools.replication.world import World
 from libcpg import BadOperation
 from libcpg.replication import Diverged, NotApplied, State
 from libcpg.replication.protocol import digests
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.state.commands import write_command
-from tests.simulation.replication.steps import Journal, begin, data, formed, raising, read, restart, states, submit, watch_stops
-from tests.simulation.replication.world import World
 
 
 class Fixed(Journal):

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
+from devtools.replication.steps import Journal, formed, states, submit
+from devtools.replication.world import World
 from libcpg import BadOperation
 from libcpg.replication import State, StateDirectory
 from libcpg.replication.disk import volumes
 from libcpg.replication.disk.backup import write_backup
-from tests.simulation.replication.steps import Journal, formed, states, submit
-from tests.simulation.replication.world import World
 
 
 def put_backup(path, group=b"group"):

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
+from devtools.replication.steps import Journal, ask, data, formed, read, restart, states, watch_stops
+from devtools.replication.world import World
 from libcpg import BadOperation, NotSupported
 from libcpg.replication import Change, Diverged, Entry, Holder, State
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import Journal, ask, data, formed, read, restart, states, watch_stops
-from tests.simulation.replication.world import World
 
 DATA = Path(__file__).parents[2] / "data"
 HISTORY = 9938090198917870156

@@ -9,6 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from devtools.replication.steps import Journal, formed, submit
+from devtools.replication.world import World
 from libcpg.replication import State, StateDirectory
 from libcpg.replication.disk.database import Database, Owner
 from libcpg.replication.disk.rows import VERSIONS
@@ -16,8 +18,6 @@ from libcpg.replication.protocol.journal import DiskJournal, Vote
 from libcpg.replication.protocol.log import Log
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import ENTRY, pack_list
-from tests.simulation.replication.steps import Journal, formed, submit
-from tests.simulation.replication.world import World
 
 FULL = OSError(errno.ENOSPC, "full")
 

@@ -4,14 +4,14 @@ import math
 
 import pytest
 
+from devtools.replication.steps import ask, begin, kind_of, release, states, submit, write
+from devtools.replication.world import FAILURE_TIMEOUT, World
 from libcpg import QueueFull
 from libcpg.replication import Entry, State, StateLost
 from libcpg.replication.protocol import wire
 from libcpg.replication.state.commands import NOT_HELD, SUCCEEDED, Operation, extended_command, write_command
 from libcpg.replication.upkeep import lock_requests
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import ask, begin, kind_of, release, states, submit, write
-from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
 def formed(**options):

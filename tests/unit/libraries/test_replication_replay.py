@@ -8,12 +8,12 @@ from itertools import count
 import pytest
 
 from corosyncd import OLDEST_RELEASE
+from devtools.replication.steps import Journal, begin, data, read, restart, states, submit
+from devtools.replication.world import TINY, World
 from libcpg import TryAgain
 from libcpg.replication import CommandFailed, State
 from libcpg.replication.protocol.log import MAKE_STRICT
 from libcpg.replication.protocol.transfer import Sizes
-from tests.simulation.replication.steps import Journal, begin, data, read, restart, states, submit
-from tests.simulation.replication.world import TINY, World
 
 WRITERS = pytest.mark.parametrize("old", [(), {1}], ids=["today", "2.0.0"])
 NUMBERS = count()

@@ -5,13 +5,13 @@ from unittest.mock import patch
 
 import pytest
 
+from devtools.replication.previous import previous
+from devtools.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
+from devtools.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
+from devtools.replication.world import FAILURE_TIMEOUT, World
 from libcpg.replication import CommandFailed, State, Status
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import Kind
-from tests.simulation.replication.previous import previous
-from tests.simulation.replication.programs import PROGRAMS, STABLE, VARYING, PickledNumber, PickledRecords, PlainJson
-from tests.simulation.replication.steps import data, formed, kind_of, raising, read, restart, states, submit, watch_stops
-from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
 class Service(World):

@@ -7,13 +7,13 @@ from contextlib import closing
 
 import pytest
 
+from devtools.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
+from devtools.replication.world import World
 from libcpg import Address, BadOperation, ConfigurationChange
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.protocol.log import Log
 from libcpg.replication.state.commands import write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import Journal, ask, begin, data, formed, read, restart, states, submit
-from tests.simulation.replication.world import World
 
 
 @pytest.fixture

@@ -6,11 +6,11 @@ from contextlib import closing
 
 import pytest
 
+from devtools.replication.steps import Journal, data, formed, states, submit
+from devtools.replication.world import World
 from libcpg.replication import State
 from libcpg.replication.disk import database
 from libcpg.replication.disk.write_ahead_log import is_stray, stored_stamp
-from tests.simulation.replication.steps import Journal, data, formed, states, submit
-from tests.simulation.replication.world import World
 
 pytestmark = pytest.mark.extensive
 

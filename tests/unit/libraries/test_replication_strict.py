@@ -12,13 +12,13 @@ from random import Random
 
 import pytest
 
+from devtools.replication.programs import STABLE, VARYING, PickledRecords, PlainJson, SortedSnapshot
+from devtools.replication.steps import data, read, restart, states, submit, watch_stops
+from devtools.replication.world import DEFAULT, World
 from libcpg import BadOperation
 from libcpg.replication import CommandFailed, Diverged, State
 from libcpg.replication.protocol.results import comparable, is_pickle
 from libcpg.replication.protocol.transfer import Sizes
-from tests.simulation.replication.programs import STABLE, VARYING, PickledRecords, PlainJson, SortedSnapshot
-from tests.simulation.replication.steps import data, read, restart, states, submit, watch_stops
-from tests.simulation.replication.world import DEFAULT, World
 
 SAMPLE = Path(__file__).parents[2] / "data/replication-strict-5.tar.gz"
 

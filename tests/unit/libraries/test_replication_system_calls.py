@@ -16,12 +16,12 @@ from typing import Any
 
 import pytest
 
+from devtools.replication.steps import Journal, formed, submit
 from libcpg.replication import StateDirectory
 from libcpg.replication.disk.backup import write_backup
 from libcpg.replication.disk.database import Database
 from libcpg.replication.disk.rows import VERSIONS
 from libcpg.replication.protocol.log import Log
-from tests.simulation.replication.steps import Journal, formed, submit
 
 LIBC = ctypes.CDLL(None, use_errno=True)
 OPEN = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_char_p, ctypes.c_int, ctypes.c_int, use_errno=True)

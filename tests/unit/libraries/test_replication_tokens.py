@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from devtools.replication.steps import ask, release, restart
+from devtools.replication.world import World
 from libcpg.replication import State
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.steps import ask, release, restart
-from tests.simulation.replication.world import World
 
 
 def token(world):

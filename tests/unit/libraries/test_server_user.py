@@ -21,7 +21,7 @@ from libcpg import AsyncCpg, Cpg
 from libquorum import AsyncQuorum, Quorum
 from libsam import Policy, Sam, supervised
 from libvotequorum import AsyncVotequorum, Votequorum
-from tests.data.coroipc_process import SERVICE, running_server
+from tests.support.coroipc_process import SERVICE, running_server
 
 STRANGER = 65000
 

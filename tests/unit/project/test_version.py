@@ -5,7 +5,7 @@ from pathlib import Path
 
 from corosyncctl.agent import portable
 from corosyncd import OLDEST_RELEASE, VERSION
-from tests.release.interpreters import SUPPORTED
+from tests.support.checkout import SUPPORTED
 
 ROOT = Path(__file__).parents[3]
 

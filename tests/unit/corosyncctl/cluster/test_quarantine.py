@@ -25,7 +25,7 @@ from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor.readings import Reading
-from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, changed, record, view
+from tests.support.observations import ALL, BACK, LEFT, NAMES, changed, record, view
 
 HELD = Quarantine("held", "stalled", 0, 3, 60, 18, 42, True)
 WHY = "is quarantined after 3 recent faults: it stalled the ring"

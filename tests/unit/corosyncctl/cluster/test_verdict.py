@@ -2,7 +2,7 @@
 
 from corosyncctl.cluster.snapshot import Votes
 from corosyncctl.cluster.verdict import verdict
-from tests.unit.corosyncctl.observations import view
+from tests.support.observations import view
 
 
 def test_a_node_that_has_never_been_seen_is_counted_beside_the_device():

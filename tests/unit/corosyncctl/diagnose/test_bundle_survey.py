@@ -14,8 +14,8 @@ from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.ssh import TargetHost
 from tests.support.checkout import ROOT
+from tests.support.observations import case, ids, pings, view
 from tests.unit.corosyncctl.diagnose.bundles import write_report
-from tests.unit.corosyncctl.observations import case, ids, pings, view
 from tests.unit.corosyncctl.scripted_cluster import file_of
 
 OF_2_0_0 = ROOT / "tests/data/stored/bundle-2.0.0.tar.gz"

@@ -13,7 +13,7 @@ from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.history.incident import Incidents
 from corosyncctl.ssh import TargetHost
 from corosyncd.config.load import HostFacts
-from tests.unit.corosyncctl.observations import ALL, START, case, changed, pings, record, view
+from tests.support.observations import ALL, START, case, changed, pings, record, view
 
 LOSER = changed(view(2, (1,), votes=Votes(1, 2, 3, "Qdevice", 0, (), 1), device_host="arbiter"), 1, device="not voting")
 

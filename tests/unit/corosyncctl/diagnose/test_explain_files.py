@@ -26,8 +26,8 @@ from corosyncctl.diagnose.model.observations import Observations
 from corosyncctl.logs import archives, formats
 from tests.support.checkout import ROOT
 from tests.support.journals import ALL, REST, Journals
+from tests.support.observations import view
 from tests.unit.corosyncctl.explanations import journal
-from tests.unit.corosyncctl.observations import view
 
 SYSLOG = "%b %d %H:%M:%S"
 

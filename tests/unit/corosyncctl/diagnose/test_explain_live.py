@@ -19,8 +19,8 @@ from corosyncctl.logs import system_log
 from corosyncctl.ssh import Reply, Ssh
 from corosyncctl.tool import Failed
 from tests.support.journals import ALL, REST, Journals
+from tests.support.observations import view
 from tests.unit.corosyncctl.explanations import ABORTED, EXPIRED, summary
-from tests.unit.corosyncctl.observations import view
 
 pytestmark = pytest.mark.extensive
 JOURNALCTL = """#!/bin/sh

@@ -17,8 +17,8 @@ from corosyncd.config.load import load
 from corosyncd.config.problems import LoadedConfiguration
 from tests.support.checkout import ROOT
 from tests.support.journals import Journals
+from tests.support.observations import view
 from tests.unit.corosyncctl.layouts import FILES, layouts
-from tests.unit.corosyncctl.observations import view
 from tests.unit.corosyncctl.scripted_cluster import file_of
 
 PING = " ".join((*heuristic.COMMAND, "203.0.113.9"))

@@ -16,8 +16,8 @@ from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from tests.support.documented_commands import ROOT
+from tests.support.observations import case, changed, view
 from tests.support.packaged_example import EXAMPLE
-from tests.unit.corosyncctl.observations import case, changed, view
 
 OURS = (ROOT / "etc/corosync.yaml.example").read_text()
 CLUSTER = "totem: {cluster_name: test}\nnodelist:\n  node:\n" + "".join(

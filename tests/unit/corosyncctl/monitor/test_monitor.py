@@ -14,7 +14,7 @@ from corosyncctl.monitor import metrics, overview
 from corosyncctl.monitor import sampler as sampling
 from corosyncctl.monitor.readings import LAST_LONG_PAUSE, Reading
 from corosyncctl.monitor.sampler import Membership, Sampler
-from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, NOW, START, UNANNOUNCED, record, view
+from tests.support.observations import ALL, BACK, EXIT, LEFT, NOW, START, UNANNOUNCED, record, view
 
 READING = Reading(NOW.timestamp(), view(), {}, {}, {}, False)
 

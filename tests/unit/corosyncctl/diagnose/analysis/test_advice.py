@@ -17,7 +17,7 @@ from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model.findings import IDS
 from corosyncctl.diagnose.model.observations import Files
 from tests.support.log_calls import calls
-from tests.unit.corosyncctl.observations import ALL, BACK, EXIT, LEFT, START, UNANNOUNCED, case, changed, record, view
+from tests.support.observations import ALL, BACK, EXIT, LEFT, START, UNANNOUNCED, case, changed, record, view
 
 REMOVE = "corosyncctl device remove --assume-down n2"
 

@@ -8,7 +8,7 @@ from corosyncctl.diagnose.analysis.links import PAUSE_LOG_INTERVAL
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.remedy import Promise, Remedy, Step
 from corosyncd.log.api import THROTTLE_SECONDS
-from tests.unit.corosyncctl.observations import ALL, LEFT, START, case, view
+from tests.support.observations import ALL, LEFT, START, case, view
 
 SHORT_PAUSE = "process_paused", {"pause_ms": 400, "token_ms": 1000, "long": False}
 LINK_DOWN = "link_down", {"node": 3, "link": 0, "reason": ""}

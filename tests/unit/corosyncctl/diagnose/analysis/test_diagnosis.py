@@ -26,9 +26,7 @@ from corosyncctl.monitor.readings import Reading
 from corosyncd.daemon.system import sbd_reset
 from tests.support.checkout import ROOT
 from tests.support.departures import why_left
-from tests.support.series import series
-from tests.unit.corosyncctl.diagnose.bundles import write_report
-from tests.unit.corosyncctl.observations import (
+from tests.support.observations import (
     ALL,
     BACK,
     EXIT,
@@ -45,6 +43,8 @@ from tests.unit.corosyncctl.observations import (
     view,
     with_handshake,
 )
+from tests.support.series import series
+from tests.unit.corosyncctl.diagnose.bundles import write_report
 
 TWO, ALONE = view(members=(1, 2)), view(members=(1,))
 THIRD = view(members=(3,), node=3)

@@ -17,8 +17,8 @@ from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.findings import exit_status
 from corosyncctl.host import stored_cib
 from corosyncctl.ssh import TargetHost
+from tests.support.observations import case, changed, ids, view
 from tests.unit.corosyncctl.diagnose.bundles import write_report
-from tests.unit.corosyncctl.observations import case, changed, ids, view
 
 READY = ["Failover: ready for the loss of any node."]
 STANDBY = Obstacle("without n1, web would run nowhere (n2 is in standby)", "End the standby.")

@@ -12,7 +12,7 @@ from corosyncctl.diagnose.analysis.vote_advice import quorum_advice
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.model.observations import Network, Observations
-from tests.unit.corosyncctl.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
+from tests.support.observations import ALL, BACK, LEFT, NAMES, SAME, case, ids, pings, record, view
 
 DOWN = "link 0 to node 3 (n3) (192.0.2.3) is down: no response for 1.8 s"
 PAUSED = "Process pause detected for 5000 ms, flushing membership messages."

@@ -4,7 +4,7 @@ import pytest
 
 from corosyncctl.commands.status import show
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from tests.unit.corosyncctl.observations import case, changed, ids, view
+from tests.support.observations import case, changed, ids, view
 
 
 def losing(shares, count=3, links=1, age=7):

@@ -9,7 +9,7 @@ from corosyncctl.diagnose.analysis.answer import last_incident
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.model.observations import Network, Peer
-from tests.unit.corosyncctl.observations import ALL, START, case, changed, ids, pings, record, view
+from tests.support.observations import ALL, START, case, changed, ids, pings, record, view
 
 ALONE = "A new membership (1.21) was formed. Members joined: 1"
 FORMED = ((900, START), (899, ALL))

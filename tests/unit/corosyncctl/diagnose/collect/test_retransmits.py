@@ -4,7 +4,7 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 from corosyncctl.diagnose.collect import retransmits
-from tests.unit.corosyncctl.observations import view
+from tests.support.observations import view
 
 
 def test_idle_ring_is_given_frames_to_lose(monkeypatch):

@@ -10,7 +10,7 @@ from corosyncctl.diagnose.analysis.local import crash_loops
 from corosyncctl.diagnose.collect.events import parse
 from corosyncctl.diagnose.history.records import prepared
 from corosyncctl.diagnose.model.observations import Observations
-from tests.unit.corosyncctl.observations import ALL, EXIT, LATE_TOKEN, NAMES, NOW, START, record, view
+from tests.support.observations import ALL, EXIT, LATE_TOKEN, NAMES, NOW, START, record, view
 
 NO_QUORUM = "This node is within the non-primary component and will NOT provide any services."
 EXITED = "A processor failed, forming new configuration: node 3 reports that its daemon has exited"

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from corosyncd import OLDEST_RELEASE
 
-DATA = Path(__file__).parents[2] / "data"
+DATA = Path(__file__).parents[2] / "tests/data"
 ARCHIVE = DATA / f"replication-{OLDEST_RELEASE}.tar.gz"
 SHARED = ("status", "errors", "host")
 """These modules are today's, so that both versions report with the same classes, and run on the same simulated host."""

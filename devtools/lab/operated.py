@@ -10,7 +10,7 @@ from pathlib import Path
 
 from corosynclab import Lab, wait_until
 from corosynclab.processes import remove_shared_files
-from tests.support.json_shapes import checked
+from devtools.json_outputs.shapes import checked
 
 PROGRAMS = Path(sys.executable).parent
 TIMERS = {"token": 2000, "token_coefficient": 0}

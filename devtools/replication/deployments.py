@@ -17,10 +17,10 @@ from itertools import combinations, count
 from random import Random
 from tempfile import TemporaryDirectory
 
+from devtools.replication.simulation import MEMORY
+from devtools.replication.world import FAILURE_TIMEOUT, TINY, World
 from libcpg.replication import Core, Diverged, State
 from libcpg.replication.protocol.transfer import Sizes
-from tests.simulation.replication.simulation import MEMORY
-from tests.simulation.replication.world import FAILURE_TIMEOUT, TINY, World
 
 ROUNDS = 2
 REMEDIES = 10

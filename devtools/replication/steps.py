@@ -2,9 +2,9 @@
 
 import math
 
+from devtools.replication.world import FAILURE_TIMEOUT, World
 from libcpg.replication.protocol.wire import HEADER, MAGIC
 from libcpg.replication.state.commands import Operation, extended_command, write_command
-from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 
 class Journal:

@@ -7,13 +7,13 @@ from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from devtools.replication.linearizability import Operation, token_violations, violations
+from devtools.replication.owners import Owners
+from devtools.replication.world import FAILURE_TIMEOUT, World
 from libcpg import BadOperation
 from libcpg.replication import Core, NotApplied, OutcomeUnknown, State, StateLost
 from libcpg.replication.state.commands import SUCCEEDED, swap_command, write_command
 from libcpg.replication.upkeep.managed_state import ManagedState
-from tests.simulation.replication.linearizability import Operation, token_violations, violations
-from tests.simulation.replication.owners import Owners
-from tests.simulation.replication.world import FAILURE_TIMEOUT, World
 
 FAULTY_SECONDS = 6.0
 CALM_SECONDS = 20.0

@@ -3,13 +3,13 @@
 import math
 from collections import Counter
 
+from devtools.replication.simulation import RESUME_SECONDS
+from devtools.replication.world import World
 from libcpg.replication import Core
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.protocol.wire import ENTRY, HEADER, NUMBER, Kind, unpack_list
 from libcpg.replication.state.commands import write_command
-from tests.simulation.replication.simulation import RESUME_SECONDS
-from tests.simulation.replication.world import World
 
 FAULTS = ("partition", "restart", "disconnect", "pause")
 KEYS = 16

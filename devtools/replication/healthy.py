@@ -13,11 +13,11 @@ from itertools import count
 from random import Random
 from tempfile import TemporaryDirectory
 
+from devtools.replication.programs import PROGRAMS, STABLE, SortedSnapshot
+from devtools.replication.simulation import MEMORY, RESUME_SECONDS
+from devtools.replication.world import DEFAULT, FAILURE_TIMEOUT, TINY, World
 from libcpg.replication import CommandFailed, Core, Diverged, State
 from libcpg.replication.protocol.transfer import Sizes
-from tests.simulation.replication.programs import PROGRAMS, STABLE, SortedSnapshot
-from tests.simulation.replication.simulation import MEMORY, RESUME_SECONDS
-from tests.simulation.replication.world import DEFAULT, FAILURE_TIMEOUT, TINY, World
 
 ROUNDS = 3
 

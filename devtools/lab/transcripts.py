@@ -31,7 +31,7 @@ class Member:
         self.node = node
         self.kind = "python" if program is None else "c"
         self._path = node.lab.folder / f"transcript-{next(_counter)}"
-        command = [program] if program else [sys.executable, "-m", "tests.interop.participant"]
+        command = [program] if program else [sys.executable, "-m", "devtools.lab.participant"]
         with self._path.open("w") as output:
             # nsenter and env both exec, so this is the client's pid.
             self.process = node.popen(*command, group, stdout=output, stderr=subprocess.STDOUT)

@@ -34,7 +34,7 @@ class ServerProcess:
         self.directory = directory
         self._reports: queue.Queue[dict[str, Any] | None] = queue.Queue()
         self.process = subprocess.Popen(
-            [sys.executable, str(ROOT / "tests/data/coroipc_server.py"), SERVICE, directory, directory, json.dumps(options)],
+            [sys.executable, str(ROOT / "tests/support/coroipc_server.py"), SERVICE, directory, directory, json.dumps(options)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,

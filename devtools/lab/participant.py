@@ -1,6 +1,6 @@
 """A Python version of participant.c: a group member that prints every event.
 
-``python -m tests.interop.participant GROUP [timed]``. See participant.c for the commands, output and exit status.
+``python -m devtools.lab.participant GROUP [timed]``. See participant.c for the commands, output and exit status.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
-from tests.interop.machine import NAME, Machine
+from devtools.hosts.container import NAME, Machine
 
 DEBIAN = ("systemd-sysv", "dbus", "procps", "python3-venv", "corosync", "pacemaker", "pacemaker-cli-utils")
 STOCK = f"""

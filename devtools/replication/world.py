@@ -14,12 +14,12 @@ from random import Random
 
 from coroipc.errors import TryAgain
 from corosyncd import OLDEST_RELEASE
+from devtools.replication.previous import previous
 from libcpg import Address, ConfigurationChange, Deliver, TotemConfiguration
 from libcpg.replication import Core, State, StateDirectory
 from libcpg.replication.protocol.journal import write_now
 from libcpg.replication.protocol.transfer import Sizes
 from libcpg.replication.state.dictionary import DictionaryState
-from tests.simulation.replication.previous import previous
 
 FAILURE_TIMEOUT = 0.6
 TINY = Sizes(batch=64, chunk=48, catch_up=192, window=144, log=400, log_during_transfer=4000, part=16)

@@ -4,10 +4,10 @@ import math
 from dataclasses import dataclass
 from itertools import count
 
+from devtools.replication.linearizability import Grant
 from libcpg.replication.protocol.wire import NUMBER
 from libcpg.replication.state.commands import Operation, extended_command, write_command
 from libcpg.replication.state.lock_table import DEFAULT_LEASE
-from tests.simulation.replication.linearizability import Grant
 
 
 def expiry_of(owner):

@@ -1,6 +1,6 @@
 """A libsam-supervised program that prints its state changes and takes commands on standard input.
 
-``python -m tests.cluster.supervised_program INTERVAL_MS POLICY``. Output: ``instance NUMBER SUPERVISOR DATA``, ``started``,
+``python -m tests.support.supervised_program INTERVAL_MS POLICY``. Output: ``instance NUMBER SUPERVISOR DATA``, ``started``,
 ``warned``, ``stopped``. Commands: ``hang``, ``store TEXT``, ``stop``, ``start``, ``fail``, ``exit STATUS``. A callback sends
 heartbeats until ``hang``. Successive instances share the input.
 """

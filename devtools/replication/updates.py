@@ -2,10 +2,10 @@
 
 import math
 
+from devtools.replication.linearizability import UNCHANGED, Operation
+from devtools.replication.simulation import Simulation
 from libcpg.replication import NotApplied, OutcomeUnknown, StateLost
 from libcpg.replication.state.commands import SUCCEEDED, update_command, write_command
-from tests.simulation.replication.linearizability import UNCHANGED, Operation
-from tests.simulation.replication.simulation import Simulation
 
 
 class Updates(Simulation):

@@ -1,4 +1,4 @@
-"""Check elections and recovery exhaustively, within bounds: python -m tests.simulation.replication.model
+"""Check elections and recovery exhaustively, within bounds: python -m devtools.replication.model
 
 Every decision is made by the real ``Ballot`` and ``Quorums``. The rest is an abstraction that permits more than ``Core`` does:
 any replica with state may call a ballot for any higher epoch at any time, and every message may be lost, duplicated, reordered or
@@ -263,7 +263,7 @@ SAFE = [(Model, LARGE), (Model, SMALL._replace(directories=True)), (Model, FOUR)
 
 
 def main():
-    argparse.ArgumentParser(prog="python -m tests.simulation.replication.model", description=__doc__).parse_args()
+    argparse.ArgumentParser(prog="python -m devtools.replication.model", description=__doc__).parse_args()
     failed = False
     for kind, bounds in [*MUTANTS.items(), *SAFE]:
         model = kind(bounds)

@@ -1,0 +1,1 @@
+"""The kinds of host that tests and benchmarks boot."""
