@@ -19,11 +19,13 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line, conditions
-from bench.pacemaker.cluster import CLUSTERS, missing_packages, started
-from bench.pacemaker.hosts import history, now
+from bench.pacemaker.cluster import started
 from bench.report import median_and_range
 from corosynclab import DEADLINE
 from corosynclab.node import PACKAGES
+from devtools.stack.failover import CLUSTERS
+from devtools.stack.history import now
+from devtools.stack.installation import missing_packages
 
 FAULTS: Final = ("crash", "lost-host")
 LOADS: Final = ("idle", "busy")
@@ -53,9 +55,9 @@ def measure(fault: str, busy: bool, upstream: bool, packages: Path) -> float:
                 struck = cluster.strike("kill")
             else:
                 struck = now()
-                subprocess.run([cluster.victim.node.folder / "power-off"], check=True)
+                cluster.victim.power_off()
             cluster.wait(lambda: cluster.running() - {cluster.victim.name}, "the resource on another node")
-        return max(event.time for event in history(cluster.lab) if event.kind == "start") - struck
+        return cluster.history().find("start")[-1].time - struck
 
 
 def main() -> None:

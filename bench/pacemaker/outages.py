@@ -18,11 +18,11 @@ from typing import Final
 
 from bench import command_line, conditions
 from bench.pacemaker import results
-from bench.pacemaker.cluster import missing_packages
 from bench.pacemaker.scenarios import DAEMONS, PUBLISHED, SCENARIOS, select
 from bench.pacemaker.trial import measure
 from bench.programs import BenchError
 from corosynclab.node import PACKAGES
+from devtools.stack.installation import missing_packages
 
 ATTEMPTS: Final = 3
 """The most runs that are made to get one without a scheduling pause."""

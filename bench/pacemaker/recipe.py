@@ -4,8 +4,8 @@ import re
 from pathlib import Path
 from typing import Final
 
-from bench.pacemaker.cluster import Cluster
 from bench.pacemaker.service import CLIENT_HOST
+from devtools.stack.failover import Cluster
 
 PAGE: Final = Path(__file__).parents[2] / "docs/howto/bad_networks.md"
 GATEWAY, SERVICE = "192.0.2.1", "web"

@@ -5,11 +5,11 @@ from fnmatch import fnmatchcase
 from functools import partial
 from typing import Final, NamedTuple
 
-from bench.pacemaker.cluster import CLUSTERS, USUAL, VICTIM, Cluster, Options
-from bench.pacemaker.hosts import Host
-from bench.pacemaker.pair import NODES
 from bench.programs import BenchError
 from corosynclab.waiting import execute
+from devtools.hosts.systemd import SystemdHost
+from devtools.stack.failover import CLUSTERS, USUAL, VICTIM, FailoverCluster, Options
+from devtools.stack.pair import NODES
 
 OURS, UPSTREAM, UPSTREAM_ALIKE = DAEMONS = ("corosyncd", "Corosync", "Corosync-alike")
 """The second has its defaults. The third is Corosync with the settings that corosyncctl writes."""
@@ -45,7 +45,7 @@ class Fault(NamedTuple):
     """What happens to the struck host."""
 
     label: str
-    inject: Callable[[Cluster, Host], object] | None = None
+    inject: Callable[[FailoverCluster, SystemdHost], object] | None = None
     """Starts a lasting fault at a host."""
     is_unplugged: Callable[[float], bool] | None = None
     """Returns whether the host's port is down, so many seconds into the fault."""
@@ -82,7 +82,7 @@ class Scenario(NamedTuple):
     fault: Fault
 
 
-def _drop_at_port(condition: str, cluster: Cluster, host: Host) -> None:
+def _drop_at_port(condition: str, cluster: FailoverCluster, host: SystemdHost) -> None:
     """Make the switch drop the frames that meet an nftables condition, to and from a host, whatever their protocol."""
     port = cluster.network.cable(host.node.number)
     chains = (
@@ -96,7 +96,7 @@ def _loss(percent: int) -> Fault:
     return Fault(f"{percent} % loss", partial(_drop_at_port, f"numgen random mod 100 < {percent}"), downloads=percent <= 10)
 
 
-def _lose_everywhere(cluster: Cluster, _host: Host) -> None:
+def _lose_everywhere(cluster: FailoverCluster, _host: SystemdHost) -> None:
     for host in cluster.hosts:
         _drop_at_port("numgen random mod 100 < 10", cluster, host)
 

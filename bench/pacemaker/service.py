@@ -5,8 +5,8 @@ from pathlib import Path
 from typing import Final
 
 from bench.pacemaker import client, server
-from bench.pacemaker.cluster import Cluster
 from corosynclab.waiting import execute
+from devtools.stack.failover import Cluster
 
 PORT: Final = 7000
 SERVICE_HOST, CLIENT_HOST = 100, 200

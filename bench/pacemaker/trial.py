@@ -6,13 +6,16 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from bench.pacemaker import client, pair, recipe
-from bench.pacemaker.cluster import Cluster, started
-from bench.pacemaker.hosts import Host, history, now
+from bench.pacemaker import client, recipe
+from bench.pacemaker.cluster import started
 from bench.pacemaker.results import WINDOW, Run, megabytes_downloaded, seconds_without_service
 from bench.pacemaker.scenarios import OURS, SCENARIOS, Fault
 from bench.pacemaker.service import serve, start_client
 from bench.programs import BenchError
+from devtools.hosts.systemd import SystemdHost
+from devtools.stack import pair
+from devtools.stack.failover import FailoverCluster
+from devtools.stack.history import now
 
 PAUSE_WARNINGS: Final = ("was not scheduled", "Process pause detected", "Scheduling pause of")
 TICK: Final = 0.05
@@ -52,18 +55,18 @@ def measure(name: str, daemon: str, packages: Path, logs: Path, cancelled: threa
         struck_fenced = fences.pop(host.name, None)
         pauses = sum(each.node.logged(warning) for each in cluster.hosts for warning in PAUSE_WARNINGS)
         cluster.running()  # Fails if two hosts ran the service.
-        moves = [event.time - struck for event in history(cluster.lab) if event.kind == "start" and event.time > struck]
+        moves = [event.time - struck for event in cluster.history().find("start") if event.time > struck]
         downloaded = megabytes_downloaded(client.read_log(logs / "downloads"), struck) if fault.downloads else None
     moved = round(moves[0], 1) if moves else None
     return Run(name, daemon, outage, struck_fenced, len(fences), pauses, round(load, 1), moved, downloaded)
 
 
-def _watch(fault: Fault, host: Host, struck: float, cancelled: threading.Event) -> float:
+def _watch(fault: Fault, host: SystemdHost, struck: float, cancelled: threading.Event) -> float:
     """Operate the host's port until the window's last request has finished, and return the highest load average."""
     load, was_unplugged = 0.0, False
     while (seconds := now() - struck) < WINDOW + client.TIMEOUT + 1:
         # A fenced host's kernel still has the floating address, so its port must stay down.
-        if fault.is_unplugged and (unplugged := fault.is_unplugged(seconds) or host.is_fenced()) != was_unplugged:
+        if fault.is_unplugged and (unplugged := fault.is_unplugged(seconds) or not host.powered) != was_unplugged:
             (host.node.faults.unplug if unplugged else host.node.faults.plug)()
             was_unplugged = unplugged
         load = max(load, os.getloadavg()[0])
@@ -72,6 +75,6 @@ def _watch(fault: Fault, host: Host, struck: float, cancelled: threading.Event) 
     return load
 
 
-def _fences(cluster: Cluster, struck: float) -> dict[str, float]:
+def _fences(cluster: FailoverCluster, struck: float) -> dict[str, float]:
     """Return the seconds from the fault until each fenced host was first switched off."""
-    return {event.host: round(event.time - struck, 1) for event in reversed(history(cluster.lab)) if event.kind == "off"}
+    return {event.host: round(event.time - struck, 1) for event in reversed(cluster.history().find("off"))}

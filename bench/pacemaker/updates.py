@@ -14,9 +14,12 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from bench import command_line
-from bench.pacemaker.cluster import CLUSTERS, Cluster, missing_packages, started
+from bench.pacemaker.cluster import started
 from bench.report import ratio_row
+from corosynclab import wait_until
 from corosynclab.node import PACKAGES
+from devtools.stack.failover import CLUSTERS, FailoverCluster
+from devtools.stack.installation import missing_packages
 
 UPDATES: Final = {
     "node attributes, with `attrd_updater`": "attrd_updater --name bench --update",
@@ -24,12 +27,12 @@ UPDATES: Final = {
 }
 
 
-def rate(cluster: Cluster, command: str, count: int) -> float:
+def rate(cluster: FailoverCluster, command: str, count: int) -> float:
     """Return the updates per second. Raises LabError."""
-    cluster.wait(lambda: not cluster.problem(), "an idle cluster")
+    cluster.settle()
     run = time.monotonic_ns()
     cluster.victim.node.run("sh", "-ec", f"for number in $(seq {count}); do {command} {run}-$number; done")
-    cluster.wait(lambda: f'"{run}-{count}"' in cluster.hosts[-1].output("cibadmin --query"), "the last update")
+    wait_until(lambda: f'"{run}-{count}"' in cluster.hosts[-1].output("cibadmin --query"), "the last update")
     return count * 1e9 / (time.monotonic_ns() - run)
 
 

@@ -5,11 +5,13 @@ import shlex
 
 import pytest
 
-from bench.pacemaker import pair, recipe
-from bench.pacemaker.cluster import Options, started
+from bench.pacemaker import recipe
+from bench.pacemaker.cluster import started
 from bench.pacemaker.scenarios import FAULTS
 from corosyncctl.device import heuristic
 from corosynclab import Lab, wait_until
+from devtools.stack import pair
+from devtools.stack.failover import Options
 from tests.interop import busy_port
 
 pytestmark = pytest.mark.interop
@@ -42,7 +44,7 @@ def test_pacemaker_fences_the_lossy_node_and_not_the_busy_one(sick, tmp_path):
             busy_port.use_ping_sockets(host.node, "raw")
         busy_port.upload(healthy.node, cluster.lab[pair.SERVER])
         FAULTS["loss-40"].inject(cluster, cluster.victim)
-        wait_until(lambda: len(cluster.powered()) < 2, "a fence", timeout=300)
-        assert cluster.powered() == [healthy]
+        wait_until(lambda: len(cluster.nodes) < 2, "a fence", timeout=300)
+        assert cluster.nodes == [healthy]
         cluster.wait(lambda: cluster.running() == {healthy.name}, "the service to move")
-        assert (cluster.powered(), busy_port.dropped(healthy.node)) == ([healthy], 0)
+        assert (cluster.nodes, busy_port.dropped(healthy.node)) == ([healthy], 0)

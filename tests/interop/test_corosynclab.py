@@ -10,6 +10,7 @@ import pytest
 
 from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.processes import remove_shared_files, shared_files_of
+from devtools.hosts.systemd import SystemdHost
 
 pytestmark = pytest.mark.interop
 
@@ -32,12 +33,19 @@ def test_a_daemon_that_is_still_starting_leaves_no_blackbox(interrupted, monkeyp
     assert shared_files_of([daemon.pid]) == []
 
 
-def test_a_node_lacks_the_means_to_reboot_this_machine():
+def test_a_node_and_the_services_of_its_systemd_lack_the_means_to_reboot_this_machine():
     """Pacemaker tries both when it panics. The test only looks, since a failure would otherwise reboot the machine."""
+    probe = "setpriv --dump --dump; test ! -e /proc/sysrq-trigger || test /proc/sysrq-trigger -ef /dev/null"
+    unit = f"[Service]\nType=oneshot\nExecStart=sh -ec 'exec >/run/privileges; {probe}'\n"
     with Lab(1, namespaces=True) as lab:
-        privileges = lab[1].run("setpriv", "--dump", "--dump").stdout
-        assert ("sys_admin" in privileges, "sys_boot" in privileges) == (True, False)
-        lab[1].run("sh", "-c", "test ! -e /proc/sysrq-trigger || test /proc/sysrq-trigger -ef /dev/null")
+        outputs = [lab[1].run("sh", "-ec", probe).stdout]
+        with SystemdHost(lab[1], units={"probe.service": unit}) as host:
+            for _ in range(2):  # The second boot repeats some of the mounts.
+                host.boot()
+                host.systemctl("start", "probe")
+                outputs.append(host.output("cat /run/privileges"))
+                host.power_off()
+    assert [("sys_admin" in output, "sys_boot" in output) for output in outputs] == [(True, False)] * 3
 
 
 def test_network_faults_overlap_and_revert_independently():

@@ -1,17 +1,15 @@
 """``device add`` and ``device remove`` over OpenSSH, with the distribution's corosync-qdevice and corosync-qnetd."""
 
-import shutil
 import signal
 import sys
 from contextlib import ExitStack
-from pathlib import Path
 
 import pytest
 
 from corosynclab import wait_until
+from devtools.hosts.systemd import SystemdHost
 from devtools.lab.operated import DAEMON_PID, DEVICE_PID, PROGRAMS, SERVER_PID, end, operated, pid_in, unconfigured_hosts
 from tests.interop.commands import QUORUM_WATCH, finish, kill_after, run
-from tests.interop.service_manager import RUNTIME, service_manager
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1200)]
 
@@ -139,19 +137,10 @@ def test_a_mixed_cluster_trades_two_node_for_a_shared_server_and_back():
                 end(node, DEVICE_PID)
 
 
-def distribution_units():
-    return {
-        name: Path("/lib/systemd/system", name).read_text().replace("User=coroqnetd", "").replace("PrivateTmp=yes", "")
-        for name in ("corosync-qdevice.service", "corosync-qnetd.service")
-    } | {"network-online.target": "[Unit]\n"}
-
-
 def test_a_server_that_its_package_started_is_restarted_by_systemd_to_require_tls():
-    with operated(2, spare=2, links=1) as cluster, service_manager(cluster[SERVER], distribution_units()) as manager:
+    with operated(2, spare=2, links=1) as cluster, SystemdHost(cluster[SERVER]) as manager:
         cluster.stand_in_for_ssh()
-        cluster.install("systemctl", f'XDG_RUNTIME_DIR={RUNTIME} exec {shutil.which("systemctl")} --user "$@"')
         server = cluster[SERVER]
-        server.run("mkdir", "/run/corosync-qnetd")
         server.run("corosync-qnetd-certutil", "-i")
         manager.systemctl("start", "corosync-qnetd")
         cluster.lab.start(1, 2)
@@ -165,13 +154,9 @@ def test_a_server_that_its_package_started_is_restarted_by_systemd_to_require_tl
 
 
 def test_the_distribution_s_units_are_started_and_stopped_through_systemd():
-    units = distribution_units()
     with operated(3, spare=1, links=1, upstream=[3]) as cluster, ExitStack() as stack:
         cluster.stand_in_for_ssh()
-        cluster.install("systemctl", f'HOME={RUNTIME} XDG_RUNTIME_DIR={RUNTIME} exec {shutil.which("systemctl")} --user "$@"')
-        managers = {number: stack.enter_context(service_manager(cluster[number], units)) for number in (2, SERVER)}
-        cluster[2].run("mkdir", "/run/corosync-qdevice")  # A user instance creates its runtime directories elsewhere.
-        cluster[SERVER].run("mkdir", "/run/corosync-qnetd")
+        managers = {number: stack.enter_context(SystemdHost(cluster[number])) for number in (2, SERVER)}
         for number in (1, 3):
             stack.callback(end, cluster[number], DEVICE_PID)
         cluster.lab.start(1, 3)

@@ -1,17 +1,17 @@
 """``leave`` under systemd, beside units that depend on the daemon as those of corosync-qdevice, Pacemaker and sbd do."""
 
-import shutil
 import sys
 from contextlib import contextmanager
 
 import pytest
 
+from devtools.hosts.systemd import SystemdHost
 from devtools.lab.operated import operated
-from tests.interop.service_manager import RUNTIME, service_manager
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(120)]
 
 CLIENT = """import os, socket, sys, libcfg
+sys.tracebacklimit = 0  # The lab would take a traceback for the daemon's.
 with libcfg.Cfg() as cfg:
     if "veto" in sys.argv:
         cfg.trackstart()
@@ -39,9 +39,8 @@ def managed(tmp_path, upstream=()):
         "sbd.service": f"[Unit]\nPartOf=corosync.service\nRefuseManualStop=true\n{IDLE}",
         "wanting.service": f"[Unit]\nWants=corosync.service\n{IDLE}Restart=on-failure\n",
     }
-    with operated(3, links=1, upstream=upstream) as cluster, service_manager(cluster[1], units) as manager:
-        for name in ("systemctl", "systemd-run"):
-            cluster.install(name, f'XDG_RUNTIME_DIR={RUNTIME} exec {shutil.which(name)} --user "$@"')
+    with operated(3, links=1, upstream=upstream) as cluster, SystemdHost(cluster[1], units=units) as manager:
+        cluster.install("systemd-run", 'XDG_RUNTIME_DIR=/run exec /usr/bin/systemd-run --user "$@"')
         cluster.lab.start(2, 3)
         yield cluster, manager
 
@@ -73,7 +72,7 @@ def test_leave_respects_a_veto_and_then_stays_in_effect(tmp_path):
         manager.systemctl("start", "sbd", "wanting")
         started = manager.show("ExecMainStartTimestampMonotonic")
         # Delay the stop job until the dependent's restart has asked for the daemon, which is the worst order.
-        systemctl = f"XDG_RUNTIME_DIR={RUNTIME} {shutil.which('systemctl')} --user"
+        systemctl = "/usr/bin/systemctl"
         restarted = f'[ "$({systemctl} show --value -p NRestarts device)" != 0 ]'
         exited = f"{systemctl} is-active corosync | grep -qxE 'inactive|activating'"
         cluster.install("await-restart", f"until {restarted} && {exited}; do sleep 0.05; done")
@@ -100,8 +99,8 @@ def test_forced_leave_stops_the_dependents_before_the_daemon(tmp_path):
 def test_leave_of_another_daemon_does_not_stop_the_unit(tmp_path, option):
     with managed(tmp_path, upstream=[2]) as (cluster, manager):
         start(cluster, manager, "device")
-        first = " ".join(cluster.lab.network.enter(1, [shutil.which("systemctl"), "--user"], tmp_path))
-        cluster.install("systemctl", f'XDG_RUNTIME_DIR={RUNTIME} exec {first} "$@"')
+        first = " ".join(cluster.lab.network.enter(1, ["/usr/bin/systemctl"], tmp_path))
+        cluster.install("systemctl", f'exec {first} "$@"')
         assert cluster.ctl(2, f"leave {option}")[0] == 0
         cluster[2].wait_end()
         cluster[3].wait_members([1, 3])

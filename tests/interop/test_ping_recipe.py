@@ -3,10 +3,10 @@
 import pytest
 
 from bench.pacemaker import client, recipe
-from bench.pacemaker.cluster import CLUSTERS, started
-from bench.pacemaker.hosts import history
+from bench.pacemaker.cluster import started
 from bench.pacemaker.scenarios import FAULTS
 from bench.pacemaker.service import serve
+from devtools.stack.failover import CLUSTERS
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(600)]
 
@@ -20,4 +20,4 @@ def test_service_leaves_a_bad_port_without_a_fence(tool, fault, tmp_path):
         FAULTS[fault].inject(cluster, cluster.victim)
         cluster.wait(lambda: cluster.running() - {cluster.victim.name}, "the service to move")
         cluster.wait(lambda: client.read_log(tmp_path / "requests")[-1].answered, "the service's replies")
-        assert [event.kind for event in history(cluster.lab)] == ["start", "stop", "start"]
+        assert [event.kind for event in cluster.history()] == ["start", "stop", "start"]

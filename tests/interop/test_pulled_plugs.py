@@ -83,8 +83,8 @@ def test_what_only_a_host_can_see_is_reported(administrator):
         administrator.run(f"crm_resource --resource {device} --move --node node1 || :; crm_resource --wait")
     hosts.shell(second, f"rm {PASSWORD_FILE}; systemctl disable pacemaker")
     assert complaints() == [("fencing", ["node2"]), ("boot", ["node1", "node2"])]
-    assert hosts.replay() == ({"service": {hosts.holder().name}}, set())
-    assert not any(host.is_fenced() for host in hosts.members)
+    assert (hosts.history().running("service"), hosts.duplicates()) == ({hosts.holder().name}, [])
+    assert hosts.history().find("off") == []
 
     hosts.shell(second, "systemctl stop pacemaker")
     assert findings(first) == []

@@ -12,8 +12,8 @@ from corosynclab import Lab, wait_until
 from tests.campaigns.reconfigure import bounds, differential
 from tests.campaigns.reconfigure.edits import PERMANENT, Configuration
 from tests.campaigns.reconfigure.ring import started, write
-from tests.interop.labs import wait_links_up
-from tests.interop.pacemaker_cluster import pacemaker_on
+from tests.interop.labs import ring_id
+from tests.interop.pacemaker_cluster import DAEMONS, pacemaker_on
 from tests.support.series import series
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -74,11 +74,10 @@ def test_a_pacemaker_cluster_moves_to_a_new_network_without_a_membership_change(
     """Follows "Moving to a new network" in docs/howto/reconfiguration.md."""
     with Lab(3, namespaces=True, links=2, upstream=upstream) as lab, ExitStack() as stack:
         write(lab, Configuration())
-        lab.start()
         cluster = stack.enter_context(pacemaker_on(lab))
 
         def state():
-            return cluster.wait_settled(), [(each.node.membership(), each.processes()) for each in cluster.nodes.values()]
+            return cluster.holder(), [(ring_id(host.node), host.processes(DAEMONS)) for host in cluster.hosts]
 
         before = state()
         for networks in ({0: 0, 1: 1}, {1: 1}, {0: 1, 1: 1}, {0: 1}):
@@ -86,10 +85,12 @@ def test_a_pacemaker_cluster_moves_to_a_new_network_without_a_membership_change(
             assert "Warning" not in lab[1].run(*CTL, "reload", "--dry-run").stdout
             results = json.loads(lab[1].run(*CTL, "reload", "--json").stdout)["nodes"]
             assert [each["status"] for each in results] == ["unknown" if node.upstream else "applied" for node in lab]
-            wait_links_up(lab, len(networks))
+            links = 2 * len(networks)
+            for host in cluster.hosts:
+                host.poll("corosync-cfgtool -n", lambda text, links=links: text.count(" connected") == links, f"{links} links")
         for node in lab:
             node.run("ip", "address", "delete", f"{node.address}/24", "dev", "eth0")
         assert state() == before
-        target = cluster.others(before[0])[0].name
+        target = cluster.others(before[0])[0]
         cluster.send(target)
         assert state() == (target, before[1])

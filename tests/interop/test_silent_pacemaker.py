@@ -1,21 +1,23 @@
 """``expel`` under the distribution's Pacemaker, where the guard has trouble asking it."""
 
-import contextlib
 import sys
 
 import pytest
 
 from devtools.lab.operated import operated
-from tests.interop.pacemaker import Pacemaker
-from tests.interop.pacemaker_cluster import MONITOR, online
+from devtools.stack.installation import write_cib
+from tests.interop.pacemaker_cluster import MONITOR, online, pacemaker_host, wait_members
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(300)]
 
 
 def test_expel_finds_pacemaker_or_refuses():
-    with operated(3, links=1) as cluster, contextlib.ExitStack() as stack:
-        cluster.lab.start()
-        cluster.lab.wait_ring({1, 2, 3})
+    with operated(3, links=1) as cluster, pacemaker_host(cluster[1]) as first, pacemaker_host(cluster[2]) as second:
+        first.start("corosync")
+        second.start("corosync")
+        cluster[3].start()
+        cluster[3].wait_members({1, 2, 3})
+        wait_members(first, {1, 2, 3})
 
         def expel(number, path):
             words = ("env", f"PATH={path}", sys.executable, "-m", "corosyncctl", "expel", "node2", "--dry-run")
@@ -23,10 +25,10 @@ def test_expel_finds_pacemaker_or_refuses():
             return done.returncode, done.stderr
 
         assert expel(1, "/usr/bin:/bin") == (0, "")
-        first, second = (stack.enter_context(contextlib.closing(Pacemaker(cluster[number]))) for number in (1, 2))
-        first.start()
-        second.start()
-        first.wait(MONITOR, lambda output: len(online(output)) == 2, "two nodes online")
+        for host in (first, second):
+            write_cib(host)
+            host.start("pacemaker")
+        first.poll(MONITOR, lambda output: len(online(output)) == 2, "two nodes online")
         first.run("crm_attribute", "--name=stonith-enabled", "--update=true")
 
         assert expel(1, "/usr/bin:/bin") == (0, "Pacemaker will fence node2.\n")

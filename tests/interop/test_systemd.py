@@ -17,7 +17,7 @@ import pytest
 
 from corosyncctl.commands.install import items
 from corosynclab import Lab, wait_until
-from tests.interop.service_manager import service_manager
+from devtools.hosts.systemd import SystemdHost
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(60)]
 
@@ -76,7 +76,7 @@ def managed():
     """Two nodes, of which systemd runs the second. No timer expires during a test."""
     pings = [{"linknumber": 0, "knet_ping_interval": 200, "knet_ping_timeout": 5000}]
     totem = {"token": 120_000, "token_retransmit": 200, "interface": pings}
-    with Lab(2, namespaces=True, totem=totem) as lab, service_manager(lab[2], SBD) as manager:
+    with Lab(2, namespaces=True, totem=totem) as lab, SystemdHost(lab[2], units=SBD) as manager:
         lab[1].start()
         yield lab, manager
 

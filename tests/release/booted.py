@@ -10,18 +10,20 @@ import socketserver
 import threading
 from xml.etree import ElementTree
 
-from bench.pacemaker.cluster import CLUSTERS, CONFIGURATION
-from bench.pacemaker.hosts import AGENTS, SEED, history, now
 from corosynclab import DEADLINE, wait_until
 from corosynclab.namespaces import Namespaces
 from devtools.hosts.container import Machine
+from devtools.hosts.systemd import write_files
+from devtools.stack.cluster import Cluster, monitor
+from devtools.stack.failover import CLUSTERS, CONFIGURATION
+from devtools.stack.history import now
+from devtools.stack.installation import AGENTS, write_cib
 from tests.release import packages
 from tests.release.cache import CHECKOUT
 
 ARBITER = 3
 """The host that runs corosync-qnetd in a cluster of two nodes."""
 COMMAND_SECONDS = 5 * DEADLINE
-PROBE_SECONDS = 0.25
 UNITS = ("corosync", "corosync-qdevice", "pacemaker")
 FILES = {
     "etc/nsswitch.conf": "passwd: files\ngroup: files\nshadow: files\nhosts: files\n",
@@ -120,15 +122,14 @@ class Command:
         self.wait()
 
 
-class BootedCluster:
+class BootedCluster(Cluster):
     """The machines of a layout in CLUSTERS. Each has Debian's corosync and, in /root, two packages and the portable tool."""
 
     def __init__(self, layout, folder, network, release):
         self.release = release
-        self.folder = folder
         self.network = network
         self.numbers = CLUSTERS[layout]
-        self.has_device = ARBITER not in self.numbers
+        super().__init__([], folder, has_device=ARBITER not in self.numbers)
         self.units = [unit for unit in UNITS if self.has_device or unit != "corosync-qdevice"]
         self.oldest_package, self.current_package = packages.oldest_package(), packages.current_package()
         self.machines = {}
@@ -136,11 +137,6 @@ class BootedCluster:
 
     def __getitem__(self, number):
         return self.machines[number]
-
-    @property
-    def nodes(self):
-        """The cluster's nodes that have power."""
-        return [self[number] for number in self.numbers if self[number].powered]
 
     def name(self, number):
         return f"node{number}" if number in self.numbers else "arbiter"
@@ -153,28 +149,24 @@ class BootedCluster:
     def boot(self, number, machine):
         """Install the lab's files on a machine, and boot it without the cluster stack."""
         self.machines[number] = machine
+        self.hosts = [self[member] for member in self.numbers if member in self.machines]
         root = machine.root
         hosts = "".join(f"{self.address(each)} {self.name(each)}\n" for each in CLUSTERS["three"])
-        for name, content in (FILES | {"etc/hosts": f"127.0.0.1 localhost\n{hosts}"}).items():
-            (root / name).write_text(content)
+        write_files(root, FILES | AGENTS | {"etc/hosts": f"127.0.0.1 localhost\n{hosts}"})
         for unit in (*UNITS, "corosync-qnetd"):
             (root / f"etc/systemd/system/multi-user.target.wants/{unit}.service").unlink(missing_ok=True)
-        shutil.copy(AGENTS / "fence_lab", root / "usr/sbin")
-        shutil.copy(AGENTS / "Recorded", root / "usr/lib/ocf/resource.d/heartbeat")
         shutil.copytree(packages.corosync_archive(self.release), root / "srv/debian")
         for file in (self.oldest_package, self.current_package, packages.portable_tool()):
             shutil.copy(file, root / "root")
-        switch = self.folder / f"node{number}/power-off"
-        switch.write_text(POWER_OFF.format(name=machine.name))
-        switch.chmod(0o700)
+        write_files(self.folder, {f"node{number}/power-off": POWER_OFF.format(name=machine.name)})
         self._boot(number)
         if number == 1:
             shell(machine, SSH)
         else:
             shutil.copytree(self[1].root / "root/.ssh", root / "root/.ssh", dirs_exist_ok=True)
         if number in self.numbers:
-            cib = "install --owner=hacluster --group=haclient --mode=600 /dev/stdin /var/lib/pacemaker/cib/cib.xml"
-            shell(machine, f"apt-get update; systemctl start observer; {cib} <<END{SEED}END")
+            write_cib(machine)
+            shell(machine, "apt-get update; systemctl start observer")
         else:
             shell(machine, "systemctl enable --now corosync-qnetd")
 
@@ -221,7 +213,7 @@ class BootedCluster:
             node.run("systemctl", "enable", "--now", *self.units)
         self.settle()
         self[1].run("cibadmin", "--modify", "--allow-create", "--xml-text", CONFIGURATION)
-        self.wait(self.resource_hosts, "the resource")
+        self.wait(self.running, "the resource")
         self.settle()
 
     # Faults
@@ -253,20 +245,12 @@ class BootedCluster:
         The kinds are ``start`` and ``stop`` of the resource, ``off`` for a fence, ``quorate``, ``quorum-lost``, ``daemon-down``,
         ``pacemaker-up`` and ``pacemaker-down``.
         """
-        return [(event.host, event.kind) for event in history(self) if event.kind in kinds and event.time >= since]
-
-    def resource_hosts(self):
-        """Return the nodes that run the resource. Fails if it ever ran on two."""
-        hosts = set()
-        for host, kind in self.events("start", "stop", "off"):
-            hosts = hosts | {host} if kind == "start" else hosts - {host}
-            assert len(hosts) <= 1, f"the resource ran twice:\n{self.history()}"
-        return hosts
+        return [(event.host, event.kind) for event in self.history() if event.kind in kinds and event.time >= since]
 
     def most_down(self, since):
         """Return the largest number of nodes that lacked a quorate daemon or Pacemaker at the same time."""
         quorate, managed, most = set(), set(), 0
-        for time, host, kind in sorted(history(self), key=lambda event: event.time):
+        for time, host, kind, _ in sorted(self.history(), key=lambda event: event.time):
             if kind in ("quorate", "pacemaker-up"):
                 (quorate if kind == "quorate" else managed).add(host)
             if kind in ("quorum-lost", "daemon-down", "off"):
@@ -276,9 +260,6 @@ class BootedCluster:
             if time >= since:
                 most = max(most, len(self.numbers) - len(quorate & managed))
         return most
-
-    def history(self):
-        return (self.folder / "history").read_text()
 
     def daemons(self):
         """Return the package, as NAME=VERSION, of the daemon that each node runs."""
@@ -307,34 +288,20 @@ class BootedCluster:
         return found
 
     def problem(self):
-        """Describe the first reason why the nodes that have power are not a complete and idle cluster, or return None."""
-        nodes = self.nodes
-        for node in nodes:
-            for command, pattern in (
-                (f"crmadmin --status {node.name} --timeout 2000", "S_IDLE|S_NOT_DC"),
-                ("corosync-quorumtool -s", rf"Total votes: +{len(nodes) + self.has_device}\n"),
-            ):
-                if not re.search(pattern, output := node.run(*command.split(), check=False).stdout):
-                    return f"{node.name}: {command}: expected {pattern}, got\n{output}"
-        status = nodes[0].run("crm_mon", "--output-as=xml", check=False).stdout
-        online = re.findall(r'<node name="(\w+)"[^>]* online="true"[^>]* pending="false" unclean="false"', status)
-        if sorted(online) != [node.name for node in nodes] or 'with_quorum="true"' not in status or "<failure " in status:
-            return f"expected all nodes online with quorum and no failure, got\n{status}"
-        return None
-
-    def wait(self, probe, what):
-        wait_until(probe, what, lambda: f"{self.problem()}\n{self.history()}", interval=PROBE_SECONDS)
+        """A resource's failure also counts."""
+        failures = (failure.attrib for failure in monitor(self.nodes[0]).iter("failure"))
+        return super().problem() or next((f"a resource has failed: {failure}" for failure in failures), None)
 
     def settle(self):
-        """Wait until the cluster is complete and Pacemaker has nothing left to do. Fails if an observer has died."""
-        self.wait(lambda: not self.problem(), "a complete and idle cluster")
+        """Also waits for the scheduler to confirm that nothing is left to do, and fails if an observer has died."""
+        super().settle()
         self.nodes[0].run("crm_resource", "--wait")
         for node in self.nodes:
             node.run("systemctl", "status", "observer")
 
     def save_logs(self, folder):
         """Copy the history, and the journal of every machine that has power."""
-        (folder / "history.txt").write_text(self.history())
+        (folder / "history.txt").write_text(str(self.history()))
         for machine in self.machines.values():
             if machine.powered:
                 (folder / f"{machine.name}.journal").write_text(shell(machine, "journalctl --output=short-monotonic"))

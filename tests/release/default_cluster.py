@@ -1,6 +1,5 @@
 """Gives a cluster under systemd the configuration that ``setup`` writes, and checks which build it runs."""
 
-import shutil
 from pathlib import Path
 
 from devtools.lab.operated import Operated
@@ -10,11 +9,9 @@ def set_up(cluster):
     """Replace the lab's configuration and key with those of ``setup``, which also starts the units."""
     operator = Operated(cluster.lab)
     operator.stand_in_for_ssh()
-    operator.install("systemctl", f'XDG_RUNTIME_DIR=/run exec {shutil.which("systemctl")} --user "$@"')
     for host in cluster.hosts:
         host.node.file.unlink()
         host.node.key_file.unlink()
-        host.wait_booted()
     status, output = operator.ctl(1, "setup " + " ".join(f"{host.name}={host.node.address}" for host in cluster.hosts))
     print(output)
     assert status == 0

@@ -3,8 +3,8 @@
 import contextlib
 import shlex
 
-from bench.pacemaker.hosts import now
 from corosynclab.waiting import execute
+from devtools.stack.history import now
 from tests.release import packages
 
 PORTABLE = "/root/corosyncctl"
@@ -31,14 +31,14 @@ def check_rolled_back(cluster):
 
 
 def check_safe(cluster, since):
-    assert cluster.events("off", "quorum-lost", since=since) == [], cluster.history()
-    assert cluster.most_down(since) <= 1, cluster.history()
+    assert cluster.events("off", "quorum-lost", since=since) == [], str(cluster.history())
+    assert cluster.most_down(since) <= 1, str(cluster.history())
 
 
 @contextlib.contextmanager
 def rolling_restart(cluster, mode):
     """Check that the block restarts every node safely, and leaves the cluster as it was. Yields the time of its start."""
-    settings, hosts, since = cluster.settings(), cluster.resource_hosts(), now()
+    settings, hosts, since = cluster.settings(), cluster.running(), now()
     yield since
     for node in cluster.nodes:  # Without waiting: the command must not return before the nodes are ready.
         assert node.run("systemctl", "is-active", *cluster.units, check=False).stdout.split() == ["active"] * len(cluster.units)
@@ -46,6 +46,6 @@ def rolling_restart(cluster, mode):
     check_safe(cluster, since)
     assert {host for host, _ in cluster.events("daemon-down", since=since)} == {node.name for node in cluster.nodes}
     assert cluster.settings() == settings
-    assert len(cluster.resource_hosts()) == len(hosts) == 1
+    assert len(cluster.running()) == len(hosts) == 1
     if mode:
-        assert cluster.events("start", "stop", since=since) == [], cluster.history()
+        assert cluster.events("start", "stop", since=since) == [], str(cluster.history())

@@ -4,9 +4,9 @@ import subprocess
 
 import pytest
 
-from bench.pacemaker.cluster import CLUSTERS, booted
-from bench.pacemaker.hosts import history, now
 from corosynclab.node import PACKAGES
+from devtools.stack.failover import CLUSTERS, booted
+from devtools.stack.history import now
 from tests.release.default_cluster import runs_compiled, set_up
 
 pytestmark = pytest.mark.timeout(1800)
@@ -40,18 +40,18 @@ def test_only_one_end_is_fenced_even_if_it_boots_again(one, other, fence_delay, 
 
         cluster.lab[one].faults.block(other)
         cluster.lab[other].faults.block(one)
-        cluster.wait(lambda: len(cluster.powered()) < len(cluster.hosts), "a fence")
+        cluster.wait(lambda: len(cluster.nodes) < len(cluster.hosts), "a fence")
         cluster.wait(cluster.is_stable, "a healthy cluster")
-        (fenced,) = (host for host in cluster.hosts if host.is_fenced())
+        (fenced,) = (host for host in cluster.hosts if cluster.is_fenced(host))
         (survivor,) = {one, other} - {fenced.node.number}
         assert kept_quorum(cluster.lab[survivor])
 
-        fenced.power_on()
+        fenced.boot(services=False)
         fenced.start("pacemaker")
         cluster.wait(lambda: "Ring ID" in fenced.output("corosync-quorumtool -s"), "the fenced node's daemon")
         until = now() + WATCH_SECONDS + fence_delay
         cluster.wait(lambda: now() >= until, "the end of the observation")
-        events = history(cluster.lab)
+        events = cluster.history()
         assert {event.host for event in events if event.kind != "start"} == {fenced.name}, events
         assert cluster.running() - {fenced.name}, events
         assert kept_quorum(cluster.lab[survivor])

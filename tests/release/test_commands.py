@@ -1,8 +1,8 @@
 """Every command that changes something, on real kernels: it does no harm, or it refuses and gives advice that works."""
 
+from devtools.hosts.rack import HOSTS
 from tests.release.guests.cluster import INSTALL
 from tests.release.guests.layouts import LAYOUTS
-from tests.release.guests.rack import HOSTS
 from tests.release.guests.suite import Suite
 
 CONFIGURATION = "/etc/corosync/corosync.conf"
@@ -90,7 +90,7 @@ class Commands(Suite):
         admin.does(f"corosyncctl restart {owner} --maintenance", serving=())
         cluster.set_storage("Started")
         admin.serving = cluster.nodes
-        assert cluster.history(start).find("releases", "service") == []
+        assert cluster.history(start).find("stop", "service") == []
 
     def test_expel_gets_only_that_node_fenced(self, cluster, admin):
         move_service(cluster, "node2")

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from bench.pacemaker.hosts import now
+from devtools.stack.history import now
 from tests.release import playbook
 from tests.release.booted import COMMAND_SECONDS, Command, booted_cluster, shell
 from tests.release.database import VERSIONS, Database, root_file_system

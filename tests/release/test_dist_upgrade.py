@@ -4,9 +4,9 @@ import shutil
 
 import pytest
 
-from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
 from devtools.hosts.container import NAME, Machine
+from devtools.stack.installation import SEED
 from tests.release import packages
 from tests.release.booted import shell
 from tests.release.cache import CHECKOUT, TIME_LIMIT, debian

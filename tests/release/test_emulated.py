@@ -1,12 +1,11 @@
 """Tests that need a different CPU architecture or their own kernel."""
 
-from contextlib import closing
-
 import pytest
 
 from corosynclab import wait_until
+from devtools.hosts.emulated import SYSTEM, TIME_LIMIT, EmulatedGuest
+from tests.release.cache import CHECKOUT, debian
 from tests.release.emulator import AMD64, ARM64, boot, debian_12_kernel
-from tests.release.qemu_guest import TIME_LIMIT, Guest, Switch, build_image
 
 WITH_WATCHDOG = r"""
 python3 -m venv /opt/corosyncd
@@ -45,20 +44,23 @@ def test_confinement_and_the_reboot_by_the_watchdog_engine_on_linux_6_1():
 
 
 @pytest.mark.timeout(4 * TIME_LIMIT)
-def test_watchdog_under_the_hardened_unit(tmp_path):
-    def wait_state(state):
-        wait_until(lambda: guest.run("cat /sys/class/watchdog/watchdog0/state") == f"{state}\n", state, guest.log, TIME_LIMIT)
+def test_watchdog_under_the_hardened_unit(tmp_path, request):
+    def shell(script):
+        return guest.run("bash", "-euc", script).stdout
 
-    build_image(tmp_path, (), WITH_WATCHDOG)
-    with closing(Switch(tmp_path, [1])), closing(Guest(tmp_path, tmp_path, 1, ())) as guest:
-        guest.wait_booted()
-        guest.run("systemctl start corosync")
-        wait_state("active")
-        guest.run("kill -KILL $(pgrep --full '^corosyncd: .*wd'); sleep 60")  # Its successor feeds the device.
-        assert "landlock capabilities seccomp" in guest.run("corosync-cmapctl -m stats -g stats.confinement.engine-wd.active")
-        guest.run("systemctl stop corosync; test ! -e /run/corosync.watchdog")
-        wait_state("inactive")
-        guest.run("systemctl start corosync")
-        wait_state("active")
-        guest.run("systemctl kill --signal=KILL corosync")
-        wait_until(lambda: not guest.is_on, "the reset", guest.log, TIME_LIMIT)
+    def wait_state(state):
+        wait_until(lambda: shell("cat /sys/class/watchdog/watchdog0/state") == f"{state}\n", state, guest.log, TIME_LIMIT)
+
+    guest = EmulatedGuest(tmp_path, debian("qemu-guest", "trixie", SYSTEM), WITH_WATCHDOG, CHECKOUT)
+    request.addfinalizer(guest.power_off)
+    guest.boot()
+    shell("systemctl start corosync")
+    wait_state("active")
+    shell("kill -KILL $(pgrep --full '^corosyncd: .*wd'); sleep 60")  # Its successor feeds the device.
+    assert "landlock capabilities seccomp" in shell("corosync-cmapctl -m stats -g stats.confinement.engine-wd.active")
+    shell("systemctl stop corosync; test ! -e /run/corosync.watchdog")
+    wait_state("inactive")
+    shell("systemctl start corosync")
+    wait_state("active")
+    shell("systemctl kill --signal=KILL corosync")
+    wait_until(lambda: not guest.powered, "the reset", guest.log, TIME_LIMIT)

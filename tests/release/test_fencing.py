@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 import pytest
 
-from bench.pacemaker.cluster import CLUSTERS, ENGINES, started
-from bench.pacemaker.hosts import history, now
+from devtools.stack.failover import CLUSTERS, ENGINES, booted
+from devtools.stack.history import now
 
 pytestmark = pytest.mark.timeout(600)
 
@@ -33,18 +33,19 @@ def measure(tmp_path_factory):
     @functools.cache
     def run(name, fault, *, upstream):
         logs = tmp_path_factory.mktemp(f"{name}-{fault}-{'upstream' if upstream else 'corosyncd'}")
-        with started(CLUSTERS[name], upstream, logs) as cluster:
+        with booted(CLUSTERS[name], upstream, logs) as cluster:
+            cluster.start()
             victim = cluster.victim
             struck = cluster.strike(fault)
             if fault in ("hang", "partition"):
                 cluster.wait(lambda: cluster.running() - {victim.name}, "the resource on another node")
             else:  # A crashed node may recover before it is fenced.
                 cluster.wait(cluster.is_stable, "a healthy cluster")
-            assert {host.name for host in cluster.hosts if host.is_fenced()} <= {victim.name}
+            assert set(cluster.history().hosts("off")) <= {victim.name}
             if cluster.has_device and fault == "kill" and not upstream:
                 assert victim.node.logged("the links stay down for 2.25 s"), "the restarted daemon did not detect Pacemaker"
-            last_start = max(event.time for event in history(cluster.lab) if event.kind == "start")
-            outcome = Outcome(max(0.0, last_start - struck), victim.is_fenced())
+            last_start = cluster.history().find("start")[-1].time
+            outcome = Outcome(max(0.0, last_start - struck), cluster.is_fenced(victim))
             if not outcome.fenced:
                 assert now() - struck < RECOVERY_LIMIT, "the cluster was slow to become healthy"
                 cluster.check_control()

@@ -5,8 +5,8 @@ import time
 import pytest
 
 from tests.release.guests import dlm
-from tests.release.guests.history import check_lossy_node
 from tests.release.guests.suite import Suite
+from tests.support.lossy_node import check_lossy_node
 
 QUIET_SECONDS = 60
 """How long a lossy node that has booted again must stay out."""
@@ -50,8 +50,8 @@ def fail_over(cluster, victim, fault):
         cluster.wait_serving(survivors)
     cluster.check_data(survivors[0])
     history = cluster.history(start)
-    assert history.hosts("is", "off") == [victim]
-    off, lock, service = (history.find(*event)[0].time - began for event in (("is", "off"), ("writes",), ("acquires", "service")))
+    assert history.hosts("off") == [victim]
+    off, lock, service = (history.find(*event)[0].time - began for event in (("off",), ("writes",), ("start", "service")))
     print(f"{fault}: off after {off:.0f} s, next write after {lock:.0f} s, service after {service:.0f} s")
     assert off < min(lock, service)
 
@@ -139,4 +139,4 @@ class TestDisarmedWatchdog(Suite):
     def test_the_history_shows_two_owners(self, cluster, victim):
         cluster.run(victim, "systemctl kill --kill-whom=main sbd; systemctl kill --signal=STOP pacemaker")
         cluster.rack("cut", victim)
-        cluster.wait(lambda: cluster.history().conflicts() == ["service", "lock"], "second owners")
+        cluster.wait(lambda: cluster.history().duplicates() == ["lock", "service"], "second owners")

@@ -8,10 +8,9 @@ import time
 
 import pytest
 
-from bench.pacemaker.cluster import CLUSTERS, booted
-from bench.pacemaker.hosts import history
 from corosynclab import faults
 from corosynclab.node import PACKAGES
+from devtools.stack.failover import CLUSTERS, booted
 from tests.release.default_cluster import runs_compiled, set_up
 
 pytestmark = pytest.mark.timeout(1800)
@@ -38,22 +37,22 @@ def pause(host):
     """Stop the executive, and leave Pacemaker running to act on it."""
     with faults.pause(host.main_pid()):
         time.sleep(PAUSE_SECONDS)
-        assert not host.is_fenced()
+        assert host.powered
 
 
 def test_pauses_fence_nobody_and_a_crash_moves_the_resource(packages, tmp_path):
     with booted(CLUSTERS["three"], False, tmp_path, packages) as cluster:
         set_up(cluster)
         cluster.start()
-        victim, undisturbed = cluster.victim, history(cluster.lab)
+        victim, undisturbed = cluster.victim, cluster.history()
         assert {runs_compiled(host) for host in cluster.hosts} == {packages != PACKAGES}
         for number in range(1, PAUSES + 1):
             ring = ring_id(cluster.controller)
             pause(victim)
             cluster.wait(cluster.is_stable, "a healthy cluster")
-            assert history(cluster.lab) == undisturbed, f"pause {number} fenced a node or moved the resource"
+            assert cluster.history() == undisturbed, f"pause {number} fenced a node or moved the resource"
             assert ring_id(cluster.controller) != ring, f"pause {number} did not outlast the token timeout"
 
         victim.crash()
         cluster.wait(lambda: cluster.running() - {victim.name}, "the resource on another node")
-        assert [host for host in cluster.hosts if host.is_fenced()] == [victim]
+        assert [host for host in cluster.hosts if cluster.is_fenced(host)] == [victim]

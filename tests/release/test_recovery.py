@@ -105,7 +105,7 @@ def test_a_cold_start_with_a_dead_host(cluster, votes):
         status, text = start()
     assert (status, "stonith_admin --confirm node1" in text, "nothing to do" in text) == (1, True, False)
     assert [findings(cluster[2], command)[0] for command in ("status", "doctor", "explain")] == ["failover-blocked"] * 3
-    assert cluster.resource_hosts() == set()
+    assert cluster.running() == set()
 
     assert confirm()[0] == 0
     wait_for(cluster, lambda: "Resources: service on node2." in ctl(cluster[2], "corosyncctl status")[1], "the resource")
@@ -117,14 +117,14 @@ def test_a_cold_start_with_a_dead_host(cluster, votes):
 
 def test_a_blocked_failover_and_the_replacement_of_the_node(cluster, origin):
     shell(cluster[2], "crm_resource --resource service --move --node node1")
-    cluster.wait(lambda: cluster.resource_hosts() == {"node1"}, "the move")
+    cluster.wait(lambda: cluster.running() == {"node1"}, "the move")
     shell(cluster[2], "crm_resource --wait")
     break_fence_device(cluster)
     cluster.fence("node1")
     wait_for(cluster, lambda: "FAILOVER BLOCKED" in ctl(cluster[2], "corosyncctl status")[1], "the failure of the fence")
     (confirm,) = steps(cluster, "The failover is blocked")
     assert confirm()[0] == 0
-    cluster.wait(lambda: cluster.resource_hosts() == {"node2"}, "the failover")
+    cluster.wait(lambda: cluster.running() == {"node2"}, "the failover")
     shell(cluster[2], "crm_resource --resource service --clear")
 
     with Machine(packages.root_file_system(), "node1") as fresh:
@@ -190,7 +190,7 @@ def test_planned_work_and_a_successful_fence_raise_no_alarm(cluster):
     assert cluster.events("off") == []
     with polling(outputs, cluster[1]):
         cluster[2].power_off()
-        wait_for(cluster, lambda: cluster.events("off") and cluster.resource_hosts() == {"node1"}, "the fence and the failover")
+        wait_for(cluster, lambda: cluster.events("off") and cluster.running() == {"node1"}, "the fence and the failover")
         cluster.power_on(2)
         settle()
     assert [each for output in outputs for each in output["diagnosis"] if each["id"] in ALARMS] == []

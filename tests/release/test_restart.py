@@ -12,9 +12,9 @@ import shlex
 
 import pytest
 
-from bench.pacemaker.cluster import CLUSTERS
-from bench.pacemaker.hosts import now
 from corosynclab import DEADLINE
+from devtools.stack.failover import CLUSTERS
+from devtools.stack.history import now
 from tests.release.booted import Command, booted_cluster, shell
 from tests.release.cache import TIME_LIMIT
 from tests.release.restarts import (
@@ -178,7 +178,7 @@ def test_control_a_resource_restart_a_quorum_loss_and_a_fence_are_detected(on_co
     assert cluster.most_down(since) == 1
 
     cluster.network.partition([(1, 3), (2,)])
-    cluster.wait(lambda: cluster.resource_hosts() - {"node2"} and not cluster[2].powered, "a failover")
+    cluster.wait(lambda: cluster.running() - {"node2"} and not cluster[2].powered, "a failover")
     assert cluster.events("off", since=since) == [("node2", "off")]
     cluster.settle()
 
@@ -205,11 +205,11 @@ def test_stop_and_start_of_all_nodes_fence_nobody(on_corosyncd, type_in):
         succeed(type_in("corosyncctl stop --all"))
     for node in cluster.nodes:
         assert node.run("systemctl", "is-active", *cluster.units, check=False).stdout.split() == ["inactive"] * len(cluster.units)
-    assert cluster.resource_hosts() == set()
+    assert cluster.running() == set()
     succeed(type_in("corosyncctl start --all"))
     cluster.settle()
     assert cluster.events("off", since=since) == []
-    assert len(cluster.resource_hosts()) == 1
+    assert len(cluster.running()) == 1
     assert cluster.settings() == settings
 
 
@@ -217,7 +217,7 @@ def test_stop_and_start_of_all_nodes_fence_nobody(on_corosyncd, type_in):
 @pytest.mark.parametrize("selector", ["--name maintenance-mode", "--node node2 --name maintenance"], ids=["cluster", "node"])
 def test_maintenance_that_was_already_set_is_kept(on_corosyncd, type_in, selector, mode):
     with attributes(on_corosyncd, [selector]):
-        if "--node" in selector and not mode and on_corosyncd.resource_hosts() == {"node2"}:
+        if "--node" in selector and not mode and on_corosyncd.running() == {"node2"}:
             command = type_in(restart("corosyncctl", mode))
             assert (command.wait(), "start a second time" in command.output()) == (1, True), command.output()
         else:
@@ -360,7 +360,7 @@ def test_a_removed_node_is_gone_from_pacemaker(on_corosyncd, type_in, stopped):
     succeed(type_in("corosyncctl node remove node2"))
     for line in ("corosyncctl stop --all", "corosyncctl start --all"):
         succeed(type_in(line))
-    cluster.wait(cluster.resource_hosts, "the resource")
+    cluster.wait(cluster.running, "the resource")
     assert "node2" not in shell(cluster[1], "crm_node --list; cibadmin --query --scope nodes")
     assert cluster.events("off", since=since) == []
 

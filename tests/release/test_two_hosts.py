@@ -13,9 +13,10 @@ from typing import NamedTuple
 
 import pytest
 
+from devtools.hosts import rack
 from tests.release import packages
 from tests.release.cache import CHECKOUT, TIME_LIMIT
-from tests.release.guests import image, rack
+from tests.release.guests import image
 from tests.release.guests.cluster import COMMAND_SECONDS, Hosts
 from tests.release.guests.layouts import SbdTimeouts
 
@@ -81,7 +82,7 @@ class Reader(Hosts):
 
     def wait(self, probe, what):
         def checked():
-            assert len(self.history().hosts("is", "off")) <= len(self.resets), f"a healthy host was reset; see {self.folder}"
+            assert len(self.history().hosts("off")) <= len(self.resets), f"a healthy host was reset; see {self.folder}"
             return probe()
 
         return super().wait(checked, what)
@@ -98,7 +99,7 @@ class Reader(Hosts):
         start, earlier = len(self.history()), len(self.fences())
         yield
         self.wait(lambda: self.fences()[earlier:], "the fence")
-        assert self.history(start).hosts("is", "off") == [node]
+        assert self.history(start).hosts("off") == [node]
         assert self.rack("is_on", node) == (self.fence == POWER)  # The rack does not boot a host that has reset itself.
         self.boot(node)
         self.wait_online()
@@ -142,7 +143,7 @@ def test_the_service_survives_the_loss_of_either_host(reader, fence):
     *install, prepare, create, enable, fence2, fence1, service, doctor, curl, status = blocks(fence)
     for block in install:
         reader.follow(block)
-    assert reader.history().owners("service")[-1] == set()
+    assert reader.history().running("service") == set()
     installed = len(reader.history())  # Until now, each node's package has run nginx.
 
     if fence == POWER:
@@ -156,7 +157,7 @@ def test_the_service_survives_the_loss_of_either_host(reader, fence):
     for block, node in ((fence2, "node2"), (fence1, "node1")):
         with reader.fencing(node):
             reader.follow(block)
-    assert reader.history(installed).find("acquires") == []
+    assert reader.history(installed).find("start") == []
 
     reader.follow(service)
     reader.check_health(doctor)
@@ -169,8 +170,8 @@ def test_the_service_survives_the_loss_of_either_host(reader, fence):
     else:
         time.sleep(TIMEOUTS.watchdog + 5)  # No watchdog may be running out.
     history = reader.history(installed)
-    assert history.conflicts() == []
-    assert sorted(history.hosts("is", "off")) == sorted(reader.resets)
+    assert history.duplicates() == []
+    assert sorted(history.hosts("off")) == sorted(reader.resets)
 
 
 def pull_the_plugs(reader, doctor, curl):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from bench.pacemaker.hosts import SEED
 from corosynclab import wait_until
 from devtools.hosts.container import NAME, Machine
+from devtools.stack.installation import SEED
 
 DEBIAN = ("systemd-sysv", "dbus", "procps", "python3-venv", "corosync", "pacemaker", "pacemaker-cli-utils")
 STOCK = f"""

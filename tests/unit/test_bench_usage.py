@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from bench.usage import spinning
+from devtools.stack.failover import spinning
 
 
 @contextlib.contextmanager

@@ -10,21 +10,26 @@ from random import Random
 
 from corosyncctl.commands.new_cluster import DEFAULT_NAME
 from corosynclab import wait_until
+from devtools.stack.installation import fence_device, service
 from tests.campaigns.changes.hosts import hosts
 from tests.campaigns.changes.run import random_kill
-from tests.campaigns.changes.world import Cluster, World, services_in
+from tests.campaigns.changes.world import COMMAND_SECONDS, Cluster, World, services_in
 
 HOSTS = 4
-RESOURCES = """<resources><primitive id="{0.service}" class="ocf" provider="lab" type="Exclusive"/>
-<primitive id="power" class="stonith" type="fence_recorded"><instance_attributes id="power-options">
-<nvpair id="power-hosts" name="pcmk_host_list" value="node1 node2 node3 node4"/>
-<nvpair id="power-service" name="service" value="{0.service}"/><nvpair id="power-password" name="password" value="{0.password}"/>
-</instance_attributes></primitive></resources>"""
+SWITCH = """
+state=$({lab}/bin/ssh -- "$2" 'systemctl is-active corosync; true' 2>/dev/null) || state=off
+echo "$(hostname) $2 $1 $state" >>{lab}/fences
+"""
+"""A power switch that only records who fences whom, for which cluster's service, and the state of the target."""
 
 
 def run(seed, steps, say, packages, logs):
     """Return the outcome of each command. Raises AssertionError or LabError at the first violation."""
-    with hosts(HOSTS + 1, packages, logs) as (*nodes, server):
+    with hosts(HOSTS + 1, logs, packages=packages) as (*nodes, server):
+        server.cluster.install("switch", SWITCH.format(lab=server.node.lab.folder))
+        (server.node.lab.folder / "fences").touch()
+        for host in nodes:
+            host.reinstall()
         administrator = Administrator(World(nodes, say), server)
         for step in range(1, steps + 1):
             say(f"== step {step}: {[(each.name, each.service, each.members) for each in administrator.world.clusters]}")
@@ -64,7 +69,7 @@ class Administrator:
 
     def _shell(self, host, *command):
         self.world.say(f"{host}# {' '.join(command)}"[:120])
-        host.run(*command)
+        host.run(*command, timeout=COMMAND_SECONDS)
 
     def _peer(self, cluster, host):
         return self.random.choice([each for each in cluster.members if each is not host] or [host])
@@ -114,7 +119,10 @@ class Administrator:
         assert self.world.command(first, "start --all"), "a new cluster does not start"
         self._shell(first, "crm_attribute", "--name=dc-deadtime", "--update=5s")
         self._shell(first, "cibadmin", "--modify", "--xml-text", f'<cib epoch="{self.random.randrange(100, 1000)}"/>')
-        self._shell(first, "cibadmin", "--replace", "--scope=resources", "--xml-text", RESOURCES.format(cluster))
+        switch = f"{first.cluster.programs}/switch {cluster.service}"
+        device = fence_device("power", " ".join(map(str, self.world.hosts)), switch=switch, password=cluster.password)
+        resources = f"<resources>{service(cluster.service)}{device}</resources>"
+        self._shell(first, "cibadmin", "--replace", "--scope=resources", "--xml-text", resources)
         cluster.has_service = True
         self.world.check()
 
@@ -172,11 +180,13 @@ class Administrator:
         if not is_whole:  # The other hosts' CIBs or votes may not suffice.
             fate = "boot"
         if fate == "remove" and self._remove(cluster, host, f" --assume-down {host}" * cluster.has_device):
+            host.boot(services=False)
             self._shell(host, "systemctl", "disable", "corosync", "corosync-qdevice", "pacemaker")
             self._shell(host, "rm", "-f", "/etc/corosync/corosync.yaml", "/etc/corosync/corosync.conf")
         elif fate == "reinstall":
             self.world.say(f"{host} is reinstalled")
             host.reinstall()
+            host.start_example()
             self.world.blank.add(host)
         self._boot(host)
         if fate == "reinstall":
@@ -202,7 +212,7 @@ class Administrator:
 
     def swap_daemon(self, cluster, host):
         self.world.command(self._peer(cluster, host), f"stop {host}")
-        assert self.world.command(host, f"install{' --remove' * host.is_installed} --yes")
+        assert self.world.command(host, f"install{' --remove' * host.daemon_unit.exists()} --yes")
         self.reboot(cluster, host)
 
     def device(self, cluster, host):

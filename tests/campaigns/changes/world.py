@@ -7,6 +7,8 @@ from dataclasses import dataclass
 from xml.etree import ElementTree
 
 from corosynclab import wait_until
+from devtools.stack.cluster import unsettled
+from devtools.stack.history import History
 
 COMMAND_SECONDS = 400
 SETTLE_SECONDS = 180
@@ -28,13 +30,13 @@ class Cluster:
 
 
 def services_in(cib):
-    return set() if cib is None else {each.get("id") for each in cib.iterfind(".//primitive[@type='Exclusive']")}
+    return set() if cib is None else {each.get("id") for each in cib.iterfind(".//primitive[@type='Recorded']")}
 
 
 class World:
     def __init__(self, hosts, say):
         self.hosts, self.say = hosts, say
-        self.folder = hosts[0].cluster.lab.folder
+        self.folder = hosts[0].node.lab.folder
         self.clusters = []
         self.blank = set()
         """The members that have been reinstalled, and not added again."""
@@ -92,19 +94,20 @@ class World:
         At a boot, it rightly fences a member whose daemon is stopped. A command must refuse to let that happen.
         """
         running = {host: host.active() for host in self.hosts if self.cluster_of(host)}
-
-        def is_settled(host):
-            self._check_records(may_fence_stopped)
-            return self._is_idle(host)
-
         pacemakers = [host for host, units in running.items() if "pacemaker" in units]
-        for host in pacemakers:
-            wait_until(lambda host=host: is_settled(host), f"Pacemaker on {host}", timeout=SETTLE_SECONDS, interval=1)
+
+        def problem():
+            self._check_records(may_fence_stopped)
+            groups = ({host.name: host for host in cluster.members if host in pacemakers} for cluster in self.clusters)
+            return "\n".join(filter(None, (unsettled(members, needs_quorum=False) for members in groups)))
+
+        wait_until(lambda: not problem(), "Pacemaker to settle", problem, SETTLE_SECONDS, interval=1)
         self._check_records(may_fence_stopped)
-        self.check_services({host: services_in(ElementTree.fromstring(host.run("cibadmin", "--query"))) for host in pacemakers})
+        cibs = {host: ElementTree.fromstring(host.run("cibadmin", "--query").stdout) for host in pacemakers}
+        self.check_services({host: services_in(cib) for host, cib in cibs.items()})
         for host in (host for host, units in running.items() if "corosync" in units):
             cluster, keys = self.cluster_of(host), host.run("/usr/sbin/corosync-cmapctl", "nodelist.node", "totem.cluster_name")
-            names = set(re.findall(r"name \(str\) = (\S+)", keys))
+            names = set(re.findall(r"name \(str\) = (\S+)", keys.stdout))
             assert names == {cluster.name, *map(str, cluster.members)}, f"the daemon on {host} runs as {sorted(names)}"
         for cluster in (each for each in self.clusters if each.has_service):
             wait_until(lambda cluster=cluster: self.holders(cluster), f"a stored CIB with {cluster.service}")
@@ -121,13 +124,6 @@ class World:
     def holders(self, cluster):
         return [host for host in cluster.members if cluster.service in services_in(host.stored_cib())]
 
-    def _is_idle(self, host):
-        monitor = ElementTree.fromstring(host.run("crm_mon", "--output-as=xml", check=False) or "<none/>")
-        dc = monitor.find("summary/current_dc[@present='true']")
-        if dc is None or monitor.find(f"nodes/node[@name='{host}'][@online='true'][@pending='false']") is None:
-            return False
-        return "S_IDLE" in host.run("crmadmin", "--status", dc.get("name"), check=False)
-
     def _check_records(self, may_fence_stopped):
         fences = (self.folder / "fences").read_text().splitlines()
         for line in fences[self._judged_fences :]:
@@ -135,6 +131,8 @@ class World:
             self.say(text := f"{fencer} has fenced {target} for {service}; its daemon was {state}")
             members = {host.name: host for each in self.clusters if each.service == service for host in each.members}
             assert {fencer, target} <= members.keys(), text
-            assert state == "off" or members[target] in self.blank or (state == "inactive" and may_fence_stopped), text
+            is_stopped = state in ("inactive", "failed")
+            assert state == "off" or members[target] in self.blank or (is_stopped and may_fence_stopped), text
         self._judged_fences = len(fences)
-        assert not (duplicates := (self.folder / "duplicates").read_text()), duplicates
+        history = History.read(self.folder)
+        assert not history.duplicates(), f"{history.duplicates()} ran twice:\n{history}"

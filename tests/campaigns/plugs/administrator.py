@@ -5,16 +5,11 @@ Each step that can spoil a failover returns the function that undoes it. The oth
 
 from functools import partial
 
-from tests.campaigns.plugs.site import ARBITER, MEMBERS, PASSWORD_FILE, REMOTE
+from devtools.stack.installation import fence_device, service
+from tests.campaigns.plugs.site import ARBITER, CLONE, MEMBERS, PASSWORD_FILE, REMOTE
 
 KINDS = ("device", "device", "two_node", "two_node", "three", "three", "three", "no tie-breaker")
 """The clusters that are set up, the likelier ones repeatedly."""
-SERVICE = """<primitive id="{0}" class="ocf" provider="heartbeat" type="Recorded">
-<operations><op id="{0}-monitor" name="monitor" interval="10s"/></operations></primitive>"""
-DEVICE = f"""<primitive id="fence-{{0}}" class="stonith" type="fence_lab"><instance_attributes id="fence-{{0}}-options">
-<nvpair id="fence-{{0}}-hosts" name="pcmk_host_list" value="{{1}}"/><nvpair id="fence-{{0}}-port" name="port" value="{{0}}"/>
-<nvpair id="fence-{{0}}-password" name="password_file" value="{PASSWORD_FILE}"/></instance_attributes>
-<operations><op id="fence-{{0}}-monitor" name="monitor" interval="60s"/></operations></primitive>"""
 CONNECTION = """<primitive id="{0}" class="ocf" provider="pacemaker" type="remote"><instance_attributes id="{0}-options">
 <nvpair id="{0}-server" name="server" value="{1}"/></instance_attributes>
 <operations><op id="{0}-monitor" name="monitor" interval="5s" timeout="20s"/>
@@ -32,13 +27,16 @@ class Administrator:
     @property
     def first(self):
         """The host on which the administrator works."""
-        return next(host for host in self.site.members if host not in self.site.off | self.without_pacemaker)
+        return next(host for host in self.site.members if self._runs_pacemaker(host))
 
     def run(self, script):
         return self.site.shell(self.first, script)
 
     def settle(self):
-        self.site.settle([host for host in self.site.names if host not in self.site.off | self.without_pacemaker])
+        self.site.settle(list(filter(self._runs_pacemaker, self.site.names)))
+
+    def _runs_pacemaker(self, host):
+        return host.powered and host not in self.without_pacemaker
 
     def _install(self, number):
         return self.site.install(number, debian=self.random.random() < 0.5)
@@ -51,7 +49,8 @@ class Administrator:
         self.site.shell(host, f"echo secret >{PASSWORD_FILE}")
 
     def _add_device(self, host):
-        self.site.create(self.first, "resources", DEVICE.format(host.name, self.site.names[host]))
+        device = fence_device(f"fence-{host}", self.site.names[host], 60, port=host.name, password_file=PASSWORD_FILE)
+        self.site.create(self.first, "resources", device)
 
     def _point_device(self, host, name):
         self.run(f"crm_resource --resource fence-{host.name} --set-parameter pcmk_host_list --parameter-value {name}")
@@ -82,7 +81,7 @@ class Administrator:
         self.run("crm_attribute --type rsc_defaults --name resource-stickiness --update 100")
         for host in hosts:
             self._add_device(host)
-        self.site.create(self.first, "resources", SERVICE.format("service"))
+        self.site.create(self.first, "resources", service("service"))
         return kind == "no tie-breaker"
 
     def add_quorum_device(self):
@@ -96,9 +95,9 @@ class Administrator:
         steps += [self.disable_fencing, self.stop_pacemaker, self.stop_pacemaker, self.replace_host, self.restart_all]
         if "backup" not in site.services:
             steps += [self.rename_host, self.add_tied_resource]
-        if "everywhere" not in site.services:
+        if CLONE not in site.services:
             steps.append(self.add_clone)
-        if REMOTE not in site.hosts:
+        if site.hosts[REMOTE] not in site.names:
             steps.append(self.add_remote_node)
         if len(site.members) == 2 and not self.has_device:
             steps.append(self.add_node)
@@ -169,19 +168,19 @@ class Administrator:
         self.run("corosyncctl restart --all" + (" --allow-outage backup" if "backup" in self.site.services else ""))
 
     def add_clone(self):
-        self.site.services["everywhere"] = REMOTE
-        self.site.create(self.first, "resources", f'<clone id="clone">{SERVICE.format("everywhere")}</clone>')
+        self.site.services.add(CLONE)
+        self.site.create(self.first, "resources", f'<clone id="clone">{service(CLONE)}</clone>')
 
     def add_tied_resource(self):
-        self.site.services["backup"] = 1
-        self.site.create(self.first, "resources", SERVICE.format("backup"))
+        self.site.services.add("backup")
+        self.site.create(self.first, "resources", service("backup"))
         self.site.create(self.first, "constraints", TIE.format(self.site.names[self.random.choice(self.site.members)]))
 
     def add_remote_node(self):
         host = self.site.install_remote_node()
         for other in (*self.site.members, host):
             self.site.shell(other, "echo key | install -m 640 -g haclient /dev/stdin /etc/pacemaker/authkey")
-        self.site.shell(host, "systemctl daemon-reload; systemctl enable --now pacemaker_remote")
+        self.site.shell(host, "systemctl enable --now pacemaker_remote")
         self.site.names[host] = host.name
         self.site.create(self.first, "resources", CONNECTION.format(host.name, host.node.address))
         self.settle()

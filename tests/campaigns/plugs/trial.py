@@ -11,6 +11,7 @@ from random import Random
 from corosyncctl.host.controller import QUORUM_DELAY_SECONDS
 from corosyncctl.host.workload import FAILED_FENCES
 from corosynclab import faults
+from devtools.stack.cluster import monitor
 from tests.campaigns.plugs.administrator import Administrator
 from tests.campaigns.plugs.site import site
 
@@ -36,7 +37,8 @@ def run(seed, say, logs, rounds=ROUNDS):
             yield len(hosts.members), verdict
             if not can_continue:
                 return
-            hosts.power_on(victim)
+            say(f"{victim} is turned on")
+            victim.boot()
             if victim not in hosts.members:  # Pacemaker has given up on the connection.
                 administrator.run(f"crm_resource --cleanup --resource {victim.name}")
             if undo:
@@ -83,27 +85,27 @@ def _pull(administrator, victim, loss):
     """Check a prediction. Return whether the sequence can continue."""
     hosts, name = administrator.site, administrator.site.names[victim]
     reasons = " ".join(obstacle["reason"] for obstacle in loss["obstacles"])
-    held = {service for service, places in hosts.replay()[0].items() if places == {victim.name}}
+    held = {service for service in hosts.services if hosts.history().running(service) == {victim.name}}
     survivors = [host for host in hosts.members if host is not victim and host not in administrator.without_pacemaker]
     assert not hosts.down(), f"{hosts.down()} is down before the plug is pulled"
     if "can run twice" in reasons and victim in hosts.members:
         faults.pause(victim.main_pid())
-        hosts.wait(lambda: hosts.replay()[1], "a service to run twice", survivors[0])
+        hosts.wait(hosts.duplicates, "a service to run twice", survivors[0])
         return False
     hosts.power_off(victim)
     loses_quorum = "would lose quorum" in reasons
     is_unfenced = bool(survivors) and _await_outcome(hosts, survivors[0], name, quorate=not loses_quorum)
     down, tied = hosts.down(), set(loss["tied"])
     hosts.say(f"down: {sorted(down)}; unfenced: {is_unfenced}")
-    assert not hosts.replay()[1], f"{hosts.replay()[1]} has run twice"
+    assert not hosts.duplicates(), f"{hosts.duplicates()} has run twice"
     if loses_quorum:
-        assert down == set(hosts.services)
+        assert down == hosts.services
     elif "would not move" in reasons or "maintenance mode" in reasons:
         assert is_unfenced
         assert held <= down
     elif loss["verdict"] != "unknown":
         assert not is_unfenced
-        assert down == {*loss["stranded"], *tied} & set(hosts.services)
+        assert down == {*loss["stranded"], *tied} & hosts.services
         assert bool(down - tied) == (loss["verdict"] == "not ready") or "can run twice" in reasons
     if loses_quorum or "can run twice" in reasons:
         return False
@@ -115,19 +117,24 @@ def _pull(administrator, victim, loss):
     return True
 
 
+def _is_dc_idle(viewer, status):
+    dc = status.find("nodes/node[@is_dc='true'][@online='true']")
+    return dc is not None and "S_IDLE" in viewer.output(f"crmadmin --status {dc.get('name')}")
+
+
 def _await_outcome(hosts, viewer, name, *, quorate):
     """Wait until Pacemaker has done what it can about a lost node, and return whether that node remains unfenced."""
     busy_until = time.monotonic()
 
     def outcome():
         nonlocal busy_until
-        monitor = hosts.monitor(viewer)
-        node = monitor.find(f"nodes/node[@name='{name}']")
+        status = monitor(viewer)
+        node = status.find(f"nodes/node[@name='{name}']")
         is_lost = node is not None and (node.get("online") == "false" or node.get("unclean") == "true")
-        has_noticed = is_lost and monitor.find(f"summary/current_dc[@with_quorum='{str(quorate).lower()}']") is not None
-        fences = (event.get("status") for event in monitor.iterfind(f".//fence_event[@target='{name}']"))
-        failures = len(list(takewhile("failed".__eq__, (status for status in fences if status != "pending"))))  # Newest first.
-        if not (has_noticed and hosts.is_idle(viewer)):
+        has_noticed = is_lost and status.find(f"summary/current_dc[@with_quorum='{str(quorate).lower()}']") is not None
+        fences = (event.get("status") for event in status.iterfind(f".//fence_event[@target='{name}']"))
+        failures = len(list(takewhile("failed".__eq__, (state for state in fences if state != "pending"))))  # Newest first.
+        if not (has_noticed and _is_dc_idle(viewer, status)):
             busy_until = time.monotonic()
         if time.monotonic() - busy_until > QUORUM_DELAY_SECONDS or (has_noticed and failures > FAILED_FENCES):
             # A remote node is no longer shown as unclean once its connection has been stopped.

@@ -9,9 +9,10 @@ import sys
 import time
 from pathlib import Path
 
+from devtools.hosts import rack
 from devtools.lab.runner import minutes
 from devtools.lab.workers import interrupt_once
-from tests.release.guests import image, rack
+from tests.release.guests import image
 from tests.release.guests.cluster import COMMAND_SECONDS, started
 from tests.release.guests.layouts import LAYOUTS
 

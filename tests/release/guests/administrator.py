@@ -22,7 +22,7 @@ class Administrator:
         if serving is not None:
             self.serving = serving
         elif self.serving:
-            assert self.cluster.history().owners("service")[-1], f"the service is down after:\n{output}"
+            assert self.cluster.history().running("service"), f"the service is down after:\n{output}"
         self.check()
         return output
 
@@ -36,13 +36,13 @@ class Administrator:
         assert found, output
         self.check()
         assert cluster.each(FILES) == files, output
-        assert cluster.history(start).find("releases", "service") == [], output
+        assert cluster.history(start).find("stop", "service") == [], output
         return found
 
     def check(self):
         if self.serving:
             self.cluster.wait_serving(self.serving)
             self.cluster.check_data(self.serving[0])
-        assert self.cluster.history(self._start).hosts("is", "off") == self.fenced, self.cluster.folder
+        assert self.cluster.history(self._start).hosts("off") == self.fenced, self.cluster.folder
         # A node whose sbd is stopped survives its fencing, so the power alone does not tell.
         assert set(self.cluster.fence_requests()[self._earlier_requests :]) == set(self.fenced), self.cluster.folder

@@ -9,11 +9,12 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from corosynclab import LabError, wait_until
-from tests.release.guests import image, rack
-from tests.release.guests.history import History
+from devtools.hosts import rack
+from devtools.hosts.guest import WAIT_SECONDS, Guest
+from devtools.stack.history import History
+from tests.release.guests import image
 from tests.release.guests.layouts import LAYOUTS, SBD_DISK
 
-WAIT_SECONDS = 400
 COMMAND_SECONDS = 1800
 INSTALL = "/opt/corosyncd/bin/corosyncctl install --yes"
 START = """
@@ -34,20 +35,15 @@ class Hosts:
         return rack.request(self.folder, method, *arguments)
 
     def boot(self, *hosts):
-        for host in hosts:
-            self.rack("mend", host)
-            self.rack("on", host)
-        self.wait(lambda: all(self.succeeds(host, "true") for host in hosts), "the hosts to boot")
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(Guest.boot, (Guest(self.folder, host) for host in hosts)))
 
     def succeeds(self, host, script):
-        return self.rack("run", host, script, WAIT_SECONDS)[0] == 0
+        return Guest(self.folder, host).run("bash", "-ec", script, check=False).returncode == 0
 
     def run(self, host, script):
         """Run a bash script, and return its output. Raises LabError."""
-        status, output = self.rack("run", host, script, WAIT_SECONDS)
-        if status != 0:
-            raise LabError(f"exit status {status} on {host} of\n{script}\n{output}\nThe logs are in {self.folder}.")
-        return output.strip()
+        return Guest(self.folder, host).run("bash", "-ec", script).stdout.strip()
 
     def each(self, script, hosts=None):
         """Run a script on several hosts at once, by default on the nodes."""
@@ -66,7 +62,7 @@ class Hosts:
         return status, output
 
     def history(self, start=0):
-        return History.read(self.folder / "history", start)
+        return History.read(self.folder, start)
 
     def fence_requests(self):
         """Return the targets of the fencing that Pacemaker or DLM has requested."""
@@ -121,9 +117,9 @@ class Cluster(Hosts):
         nodes, start = set(nodes or self.nodes), len(self.history())
 
         def is_serving():
-            if off := [node for node in nodes if not self.rack("is_on", node)]:
+            if off := [node for node in nodes if not Guest(self.folder, node).powered]:
                 raise LabError(f"{' and '.join(off)} went off. The logs are in {self.folder}.")
-            return nodes <= set(self.history(start).hosts("writes")) and nodes & self.history().owners("service")[-1]
+            return nodes <= set(self.history(start).hosts("writes")) and nodes & self.history().running("service")
 
         (owner,) = self.wait(is_serving, "the service and the writers")
         return owner
@@ -134,8 +130,10 @@ class Cluster(Hosts):
 
     def check_data(self, node="node1"):
         history = self.history()
-        assert history.conflicts() == [], self.folder
-        assert history.lost_writes(self.run(node, "cat /mnt/lines")) == [], self.folder
+        assert history.duplicates() == [], self.folder
+        lines = dict(enumerate(self.run(node, "cat /mnt/lines").splitlines(), 1))
+        lost = [write for write in history.find("writes") if lines.get(int(write.subject)) != f"{write.subject} {write.host}"]
+        assert lost == [], self.folder
 
     def check_file_system(self):
         self.set_storage("Stopped")

@@ -4,20 +4,15 @@ The usual one has the cluster stack, and a virtual environment that runs a copy 
 the installation to the test.
 """
 
-import os
 import shutil
 from pathlib import Path
 
+from devtools.hosts.rack import KERNEL, UML_ROOT
+from devtools.stack.installation import FENCE_AGENT
 from tests.release import packages
 from tests.release.cache import cached, cached_by, copy_source, debian, shell
 
 FILES = Path(__file__).with_name("files")
-UML_ROOT = Path(os.environ.get("UML_ROOT") or "/")
-"""Where the package user-mode-linux is installed or unpacked.
-
-Linux 7.2 is about twice as fast as Debian 12's 6.1, which also panics with "ptrace set fp regs failed" on a Xeon with AMX.
-"""
-KERNEL = UML_ROOT / "usr/bin/linux.uml"
 BASE = ("systemd-sysv", "udev", "dbus", "kmod", "iproute2", "procps", "openssh-server", "python3")
 PACKAGES = (
     *BASE,
@@ -31,6 +26,7 @@ cp -a "$ROOT" root
 [ -z "$ENVIRONMENT" ] || cp -a "$ENVIRONMENT" root/opt/corosyncd
 cp -aT "$UML"/usr/lib/uml/modules root/usr/lib/modules
 cp -a "$FILES" root/tmp/files
+cp "$AGENT" root/tmp/files
 chroot root env --chdir /tmp/files "./prepare-$KIND"
 mke2fs -q -t ext4 -d root disk 3G
 rm -r root
@@ -77,9 +73,9 @@ def bare_disk(names):
 
 def _disk(kind, root, contents, environment=""):
     def fill(folder):
-        shell(BUILD, cwd=folder, KIND=kind, ROOT=root, ENVIRONMENT=environment, FILES=FILES, UML=UML_ROOT)
+        shell(BUILD, cwd=folder, KIND=kind, ROOT=root, ENVIRONMENT=environment, FILES=FILES, AGENT=FENCE_AGENT, UML=UML_ROOT)
 
-    files = [path.read_text() for path in sorted(FILES.iterdir())]
+    files = [path.read_text() for path in (*sorted(FILES.iterdir()), FENCE_AGENT)]
     return cached_by(f"guest-disk-{kind}", (BUILD, contents, files, KERNEL.stat().st_mtime), fill) / "disk"
 
 

@@ -9,14 +9,15 @@ from corosyncctl.config_files.editor import editor
 from corosyncctl.config_files.edits import NET
 from corosyncctl.device import heuristic, settings
 from corosynclab.waiting import execute
+from devtools.hosts.rack import HOSTS
+from devtools.stack.installation import fence_device
 from tests.release.cache import CHECKOUT
-from tests.release.guests.rack import HOSTS
 
 ARBITER = "10.0.0.9"
 LOG_FILE = "to_stderr: no\n  to_logfile: yes\n  logfile: /var/log/corosync/corosync.log"
 STONITH_TIMEOUT = 60
 """Pacemaker's default, in seconds."""
-POWER_SWITCH = '<primitive id="power" class="stonith" type="fence_lab"/>'
+POWER_SWITCH = fence_device("power", switch="/usr/local/bin/rack off")
 SBD_DISK = "/dev/ubdd"
 SBD_AGENT = '<primitive id="disk" class="stonith" type="external/sbd"/>'
 

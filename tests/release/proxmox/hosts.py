@@ -11,10 +11,11 @@ from corosynclab import wait_until
 from corosynclab.namespaces import Namespaces
 from devtools.hosts.container import Machine
 from tests.release import packages
-from tests.release.booted import PROBE_SECONDS, SSH, shell
+from tests.release.booted import SSH, shell
 from tests.release.cache import CHECKOUT
 from tests.release.proxmox import software
 
+PROBE_SECONDS = 0.25
 INSTALL = {
     "corosyncd": "apt-get install -y /root/corosyncd.deb",
     "corosync": "apt-get remove -y corosyncd",

@@ -2,22 +2,23 @@
 
 import pytest
 
-from tests.release.guests.history import History, check_lossy_node
+from devtools.stack.history import History
+from tests.support.lossy_node import check_lossy_node
 
 RIGHT = """\
-0 node1 is lossy
+0 node1 lossy
 2 node2 writes 7
 3 node3 writes 8
-30 node1 is off
-52 node2 acquires service
+30 node1 off
+52 node2 start service
 54 node2 writes 9
 55 node3 writes 10
 """
 WRONG = {
-    "never fenced": ("30 node1 is off\n", ""),
-    "fenced twice": ("55 node3 writes 10\n", "55 node3 writes 10\n70 node1 is on\n99 node1 is off\n"),
-    "a healthy host is reset": ("55 node3 writes 10\n", "55 node3 writes 10\n60 node3 is off\n"),
-    "the service moves before the reset": ("30 node1 is off\n", "29 node2 acquires service\n30 node1 is off\n"),
+    "never fenced": ("30 node1 off\n", ""),
+    "fenced twice": ("55 node3 writes 10\n", "55 node3 writes 10\n70 node1 on\n99 node1 off\n"),
+    "a healthy host is reset": ("55 node3 writes 10\n", "55 node3 writes 10\n60 node3 off\n"),
+    "the service moves before the reset": ("30 node1 off\n", "29 node2 start service\n30 node1 off\n"),
     "a writer hangs": ("55 node3 writes 10\n", ""),
     "a writer resumes late": ("55 node3", "155 node3"),
 }
@@ -25,7 +26,7 @@ WRONG = {
 
 def check(folder, text):
     (folder / "history").write_text(text)
-    check_lossy_node(History.read(folder / "history"), "node1", ["node2", "node3"])
+    check_lossy_node(History.read(folder), "node1", ["node2", "node3"])
 
 
 def test_a_right_history_passes(tmp_path):

@@ -21,9 +21,13 @@ from pathlib import Path
 
 from corosynclab import LabError
 from corosynclab.waiting import execute
-from tests.release.cache import CHECKOUT
-from tests.release.guests import image
 
+UML_ROOT = Path(os.environ.get("UML_ROOT") or "/")
+"""Where the package user-mode-linux is installed or unpacked.
+
+Linux 7.2 is about twice as fast as Debian 12's 6.1, which also panics with "ptrace set fp regs failed" on a Xeon with AMX.
+"""
+KERNEL = UML_ROOT / "usr/bin/linux.uml"
 HOSTS = {"node1": 1, "node2": 2, "node3": 3, "arbiter": 9}
 CLUSTER_NETWORKS, NETWORKS = (0, 1), (0, 1, 2)
 PORT = 700
@@ -58,8 +62,8 @@ class Rack:
                 commands += [f"tuntap add {host}-{network} mode tap", f"link set {host}-{network} up master switch{network}"]
         execute("ip", "-batch", "-", stdin="\n".join([*commands, "address add 10.0.2.254/24 dev switch2\n"]))
 
-    def record(self, host, verb, what):
-        self._append("history", f"{time.time():.2f} {host} {verb} {what}")
+    def record(self, host, kind, subject=""):
+        self._append("history", f"{time.time():.2f} {host} {kind} {subject}")
 
     def _append(self, name, line):
         with (self._folder / name).open("a") as file:
@@ -75,11 +79,11 @@ class Rack:
         options = [f"ubd0={folder}/{host}.disk,{self._disk}", f"hostfs={folder}", f"uml_dir={folder}"]
         options += [f"ubd{n}cd={folder}/{name}" for n, name in enumerate(SHARED_DISKS, 1)]
         options += [f"vec{n}:transport=tap,gro=1,ifname={host}-{n},mac=02:00:00:00:0{n}:0{number}" for n in NETWORKS]
-        self.record(host, "is", "on")
+        self.record(host, "on")
         # The kernel reboots by executing its argv[0]. Since that does not exist, a reset turns the host off.
         kernel = subprocess.Popen(
             [f"/guest/{host}", *KERNEL_OPTIONS, *options, f"systemd.hostname={host}"],
-            executable=image.KERNEL,
+            executable=KERNEL,
             start_new_session=True,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -100,7 +104,7 @@ class Rack:
         kernel.wait()
         with contextlib.suppress(ProcessLookupError):
             os.killpg(kernel.pid, signal.SIGKILL)
-        self.record(host, "is", "off")
+        self.record(host, "off")
         del self._powered[host]
 
     def off(self, host):
@@ -108,10 +112,6 @@ class Rack:
             kernel, reaper = powered
             kernel.kill()
             reaper.join()
-
-    def fence(self, victim, host):
-        self.record(host, "fences", victim)
-        self.off(victim)
 
     def start_bmc(self, host, user, password):
         address = f"10.0.2.{100 + HOSTS[host]}"
@@ -138,13 +138,13 @@ class Rack:
 
     def cut(self, host):
         """Drop the host's cluster traffic at the switches. Its carrier stays up."""
-        self.record(host, "is", "isolated")
+        self.record(host, "isolated")
         for network in CLUSTER_NETWORKS:
             execute("ip", "link", "set", f"{host}-{network}", "nomaster")
 
     def lose(self, host, percent):
         """Drop a random share of the host's cluster traffic at the switches, in each direction and of every protocol."""
-        self.record(host, "is", "lossy")
+        self.record(host, "lossy")
         ports = ", ".join(f'"{host}-{network}"' for network in CLUSTER_NETWORKS)
         rules = "".join(f"{side} {{ {ports} }} numgen random mod 100 < {percent} drop; " for side in ("iifname", "oifname"))
         execute("nft", f"table bridge {host} {{ chain loss {{ type filter hook forward priority 0; {rules}}}; }}")
@@ -217,7 +217,7 @@ def running(folder, disk):
     command = ["unshare", "--net", "--pid", "--mount-proc", "--kill-child", sys.executable, "-m", __name__, folder, disk]
     try:
         with subprocess.Popen(
-            command, cwd=CHECKOUT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+            command, cwd=Path(__file__).parents[2], stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
         ) as rack:
             if rack.stdout.readline() != b"ready\n":
                 raise LabError("the rack did not start")
