@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import Final
 
 from bench.pacemaker.service import CLIENT_HOST
-from devtools.stack.failover import Cluster
+from devtools.stack.failover import FailoverCluster
 
 PAGE: Final = Path(__file__).parents[2] / "docs/howto/bad_networks.md"
 GATEWAY, SERVICE = "192.0.2.1", "web"
@@ -20,9 +20,9 @@ def commands(tool: str) -> str:
     return str(script)
 
 
-def apply(cluster: Cluster, tool: str) -> None:
+def apply(cluster: FailoverCluster, tool: str) -> None:
     """Let the cluster's resource follow the pings to the switch, which must have its address already. Raises LabError."""
     script = commands(tool).replace(GATEWAY, cluster.network.addresses(CLIENT_HOST)[0])
-    cluster.controller.node.run("sh", "-ec", re.sub(rf"\b{SERVICE}\b", "service", script))
+    cluster.controller.run("sh", "-ec", re.sub(rf"\b{SERVICE}\b", "service", script))
     cluster.wait(lambda: not cluster.problem(), "an idle cluster")
     assert cluster.running() == {cluster.victim.name}, "the recipe has moved the service of a healthy node"

@@ -6,7 +6,7 @@ from typing import Final
 
 from bench.pacemaker import client, server
 from corosynclab.waiting import execute
-from devtools.stack.failover import Cluster
+from devtools.stack.failover import FailoverCluster
 
 PORT: Final = 7000
 SERVICE_HOST, CLIENT_HOST = 100, 200
@@ -31,7 +31,7 @@ CONFIGURATION: Final = """
 """
 
 
-def serve(cluster: Cluster, reply_bytes: int, log: Path) -> None:
+def serve(cluster: FailoverCluster, reply_bytes: int, log: Path) -> None:
     """Start the service beside the cluster's resource, and wait until the client gets replies. Raises LabError.
 
     The client writes to ``log``, and runs until the lab closes.
@@ -39,7 +39,7 @@ def serve(cluster: Cluster, reply_bytes: int, log: Path) -> None:
     network = cluster.network
     address, client_address = (network.addresses(host)[0] for host in (SERVICE_HOST, CLIENT_HOST))
     configuration = CONFIGURATION.format(address=address, port=PORT, python=sys.executable, server=server.__file__)
-    cluster.controller.node.run("cibadmin", "--modify", "--allow-create", "--xml-text", configuration)
+    cluster.controller.run("cibadmin", "--modify", "--allow-create", "--xml-text", configuration)
     execute("ip", "-n", network.switch, "address", "add", f"{client_address}/24", "dev", "br0")
     execute("ip", "-n", network.switch, "link", "set", "lo", "up")  # A failed ARP lookup is reported through it.
     start_client(cluster, reply_bytes, client.INTERVAL, log)
@@ -47,7 +47,7 @@ def serve(cluster: Cluster, reply_bytes: int, log: Path) -> None:
     cluster.wait(lambda: not cluster.problem(), "an idle cluster")
 
 
-def start_client(cluster: Cluster, reply_bytes: int, interval: float, log: Path) -> None:
+def start_client(cluster: FailoverCluster, reply_bytes: int, interval: float, log: Path) -> None:
     """Start a client at the switch, which sends a request every ``interval`` seconds."""
     arguments = (cluster.network.addresses(SERVICE_HOST)[0], str(PORT), str(reply_bytes), str(interval), log)
     cluster.network.run_at_switch(sys.executable, "-IS", client.__file__, *arguments)

@@ -166,7 +166,7 @@ class SystemdHost:
         self.run("mount", "-t", "tmpfs", "tmpfs", "/run")
         node.faults.plug()
         self._cgroup.mkdir()
-        join = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', self._cgroup / "cgroup.procs")
+        join = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', f"{self._cgroup}/cgroup.procs")
         boot = ("unshare", "--cgroup", "--uts", "sh", "-ec", _BOOT.format(name=self.name, folder=node.folder))
         with node.output.open("a") as log:
             command = [*join, *node.lab.network.enter(node.number, boot, Path("/"))]
