@@ -128,3 +128,15 @@ def test_a_node_that_is_cut_off_gives_its_resource_up_and_comes_back(cluster):
         loner.poll(MONITOR, lambda output: "* No active resources" in output, "the resource stopped without quorum")
         cluster.wait_recovered(loner)
     cluster.holder()
+
+
+@pytest.mark.extensive
+def test_control_the_history_shows_a_resource_that_runs_twice_without_fencing():
+    with new_lab(len(NODES), totem=TOTEM) as lab, pacemaker_on(lab) as cluster:
+        holder = cluster.holder()
+        assert cluster.running() == {holder.name}
+        holder.crash()
+        cluster.wait_recovered(holder)
+        holder.power_off()
+        with pytest.raises(AssertionError, match="service ran twice"):
+            cluster.running()
