@@ -9,6 +9,8 @@ from collections.abc import Generator
 import pytest
 from hypothesis import settings
 
+pytest_plugins = ["tests.support.campaigns"]
+
 # pytest shows the values in a failed assertion only for test files and these helpers.
 pytest.register_assert_rewrite("tests.interop", "tests.unit", "tests.release.restarts", "tests.simulation.replication.steps")
 

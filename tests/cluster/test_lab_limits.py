@@ -1,4 +1,4 @@
-"""The lab's limits on a program's output, and on a campaign's seeds."""
+"""The lab's limit on a program's output."""
 
 import re
 import subprocess
@@ -8,7 +8,6 @@ from contextlib import contextmanager
 import pytest
 
 from corosynclab import programs, wait_until
-from devtools.lab import runner
 
 LIMIT = 300_000
 LINES = 200_000
@@ -45,9 +44,3 @@ def test_reader_that_keeps_up_loses_nothing(tmp_path):
         for digit in "0123456789":
             print(digit, file=program.process.stdin, flush=True)
             assert program.process.stdout.readline() == digit * 70001 + "\n"
-
-
-def test_campaign_refuses_too_many_seeds(capsys):
-    with pytest.raises(SystemExit, match="2"):
-        runner.seeds([1], runner.SEEDS_LIMIT + 1)
-    assert "expected at most 100000 seeds" in capsys.readouterr().err

@@ -1,1 +1,1 @@
-"""Fuzzing of all code that decodes external input: ``make fuzz``."""
+"""Fuzzing of all code that decodes external input."""

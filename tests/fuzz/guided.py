@@ -1,6 +1,6 @@
-"""The coverage-guided fuzzer, started by ``python -m tests.fuzz``; needs atheris.
+"""The coverage-guided fuzzer: ``python -m tests.fuzz.guided TARGET INPUTS SEED SCRATCH RESULTS``. Needs atheris.
 
-The folder argument receives the corpus and any failing input. The exit status is 0 if no claim was violated.
+The directory SCRATCH receives the corpus, and RESULTS any failing input. The exit status is 0 if no claim was violated.
 """
 
 from __future__ import annotations
@@ -22,19 +22,19 @@ INSTRUMENTED = ("corosyncd", "coroipc", "libcpg", "libquorum", "libcmap", "libvo
 
 def main() -> None:
     """Run the fuzzer. Never returns, because libFuzzer exits the process."""
-    name, runs, seed, folder = sys.argv[1], sys.argv[2], sys.argv[3], Path(sys.argv[4])
+    name, runs, seed, folder, results = sys.argv[1:]
     with atheris.instrument_imports(include=list(INSTRUMENTED)):
         from tests.fuzz.run import run_one
         from tests.fuzz.targets import TARGETS
     # This process exits without cleaning up; the parent removes the folder.
-    tempfile.tempdir = str(folder)
+    tempfile.tempdir = folder
     target = TARGETS[name]()
-    corpus = folder / "corpus"
+    corpus = Path(folder, "corpus")
     corpus.mkdir(parents=True, exist_ok=True)
     for number, data in enumerate(target.seeds[:: max(1, len(target.seeds) // SEEDS_EACH)]):
         (corpus / f"seed-{number}").write_bytes(data)
     limits = (f"-runs={runs}", f"-seed={seed}", f"-max_len={LARGEST_INPUT}", f"-timeout={HANG_SECONDS}")
-    output = (f"-artifact_prefix={folder}/", "-verbosity=1")
+    output = (f"-artifact_prefix={results}/", "-verbosity=1")
     atheris.Setup([sys.argv[0], *limits, *output, str(corpus)], lambda data: run_one(target, data) and None)
     atheris.Fuzz()
 

@@ -1,4 +1,4 @@
-"""A short run of each fuzz target; ``make fuzz`` runs longer. The common claims are in ``fuzz.target``."""
+"""A short run of each fuzz target; a campaign runs longer. The common claims are in ``fuzz.target``."""
 
 from __future__ import annotations
 
@@ -8,8 +8,6 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.fuzz import build
-from tests.fuzz.__main__ import main
 from tests.fuzz.recording import Recording
 from tests.fuzz.run import run, run_one
 from tests.fuzz.target import Finding, Target
@@ -18,7 +16,7 @@ from tests.support.series import examples, series
 
 INPUTS = 50_000
 SEED = 3
-"""Fixed: a test run that fails fails again. Other seeds are for ``make fuzz``."""
+"""Fixed: a test run that fails fails again. Other seeds are for the campaign."""
 
 
 @cache
@@ -71,15 +69,6 @@ def test_a_snapshot_is_independent_of_later_calls_and_of_its_copies() -> None:
     recording.extend(b"after")
     restore().clear()
     assert restore() == b"before"
-
-
-@pytest.mark.parametrize(("compiled", "folder"), [(False, "."), (True, "elsewhere")])
-def test_another_build_than_the_requested_one_is_refused(compiled, folder, monkeypatch, capsys):
-    monkeypatch.setattr(build, "COMPILED", compiled)
-    monkeypatch.setattr("sys.argv", ["fuzz", "--inputs=1", "--target=frames", f"--compiled={build.ROOT / folder}"])
-    with pytest.raises(SystemExit, match="2"):
-        main()
-    assert f"but imported {build.DESCRIPTION}" in capsys.readouterr().err
 
 
 @pytest.mark.extensive

@@ -1,4 +1,4 @@
-"""The verdicts on a failover come true when a host loses power. ``-rP`` shows each sequence, and ``--junitxml`` the verdicts."""
+"""On hosts with systemd and Pacemaker, the diagnosis reports what endangers a failover, and raises no other alarm."""
 
 import re
 import threading
@@ -8,17 +8,10 @@ from random import Random
 
 import pytest
 
-from tests.campaigns.plugs import trial
 from tests.campaigns.plugs.administrator import Administrator
 from tests.campaigns.plugs.site import PASSWORD_FILE, site
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1800)]
-
-
-@pytest.mark.parametrize("seed", range(20))
-def test_the_verdict_comes_true(seed, tmp_path, record_property):
-    for members, verdict in trial.run(seed, print, tmp_path):
-        record_property("plug", f"{members} nodes: {verdict}")
 
 
 @pytest.fixture

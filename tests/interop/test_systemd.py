@@ -116,7 +116,8 @@ def test_crash_fails_over_without_a_timeout_and_restarts_neither_the_daemon_nor_
     assert manager.show("MainPID", "sbd") == sbd
 
 
-@pytest.mark.extensive  # It needs an idle machine, so it has its own campaign.
+@pytest.mark.extensive
+@pytest.mark.alone
 @pytest.mark.parametrize("victim", VICTIMS)
 def test_failover_time(managed, victim):
     lab, manager = managed

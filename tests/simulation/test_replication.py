@@ -1,4 +1,4 @@
-"""Random histories of the replicated dictionary, and their checker. `python -m tests.simulation.replication` runs more."""
+"""Random histories of the replicated dictionary, and their checker. A campaign runs more."""
 
 import math
 from contextlib import suppress
@@ -28,7 +28,7 @@ SEEDS_OF_DEFECTS = {
     "GapsAreIgnored": 49,
     "ReadsAreLocal": 1,
 }
-"""Where each search starts. These only save time; `python -m tests.simulation.replication --defect NAME` finds current ones."""
+"""Where each search starts. These only save time."""
 
 
 def put(start, end, value):

@@ -1,8 +1,8 @@
-"""The exhaustive check of elections, with small bounds. `python -m tests.simulation.replication.model` has the larger ones."""
+"""The exhaustive check of elections, with small bounds in CI and larger ones on demand."""
 
 import pytest
 
-from tests.simulation.replication.model import FOUR, MUTANTS, SMALL, Model, NoLastPromiseCheck
+from tests.simulation.replication.model import FOUR, MUTANTS, SAFE, SMALL, Model, NoLastPromiseCheck
 
 TWO_LEADERS = [
     "1 calls a ballot for epoch 3",
@@ -36,6 +36,15 @@ def test_elections_of_three_replicas_are_safe(bounds):
 @pytest.mark.parametrize("mutant", [mutant for mutant, bounds in MUTANTS.items() if bounds == SMALL])
 def test_search_finds_the_mutant(mutant):
     assert mutant(SMALL).search()
+
+
+@pytest.mark.extensive
+@pytest.mark.exhaustive
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize(("kind", "bounds"), [*SAFE, (NoLastPromiseCheck, FOUR)])
+def test_larger_bounds(kind, bounds):
+    trace = kind(bounds).search()
+    assert (trace == []) == ((kind, bounds) in SAFE), trace
 
 
 def test_four_replicas_need_the_last_promise_check():

@@ -1,4 +1,4 @@
-"""Divides a test's cases among ``make test``, CI and the campaigns."""
+"""Divides a test's cases among ``make test``, CI and ``make exhaustive``."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The soak test: five encrypted two-link nodes, one of them upstream, under C clients, packet loss and kills (``make soak``).
+"""The soak test: five encrypted two-link nodes, one of them upstream, under C clients, packet loss and kills.
 
 It is a chaos trial with its own faults and load. Each round is checked and then discarded, which bounds the checker's memory.
 """
@@ -6,18 +6,14 @@ It is a chaos trial with its own faults and load. Each round is checked and then
 from __future__ import annotations
 
 import math
-import sys
 import time
 from collections.abc import Callable, Iterator
-from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Final
 
 from corosynclab import Lab, Node
-from devtools.lab import runner
 from tests.campaigns.chaos import memory
-from tests.campaigns.chaos.__main__ import play
 from tests.campaigns.chaos.trial import ROUND_SECONDS, SMALL_NETMTU, TOTEM, WARM_UP_SECONDS, Plan, Round, Trial
 from tests.campaigns.plan import Fault, Kind
 
@@ -68,10 +64,11 @@ class Soak(Trial):
         self._check_memory()
 
     def _round_lengths(self) -> Iterator[float]:
-        """A host that is too slow for the required cycles gets up to twice the time."""
+        """A host that is too slow for the required cycles and memory samples gets up to twice the time."""
         yield from super()._round_lengths()
         for _ in range(int(self._plan.minutes)):
-            if all(counter.cycles >= self._required_cycles for counter in self._cycles.values()):
+            has_samples = all(len(samples) >= memory.MINIMUM_SAMPLES for samples in self._memory.values())
+            if has_samples and all(counter.cycles >= self._required_cycles for counter in self._cycles.values()):
                 return
             yield ROUND_SECONDS
 
@@ -122,17 +119,3 @@ class Soak(Trial):
             grown = memory.growth(samples)
             self._say(f"node {number}: growth per quarter: {grown.resident:+} KiB resident, {grown.in_use:+} KiB in use")
             self.outcome.violations += [f"node {number}: {text}" for text in memory.violations(samples)]
-
-
-def main() -> int:
-    parser = runner.parser("tests.campaigns.chaos.soak", __doc__, "chaos-results")
-    parser.add_argument("--minutes", type=runner.minutes, default=60.0, help="duration (60)")
-    parser.add_argument("--seed", type=int, default=1, help="of the faults and the load (1)")
-    runner.add_build_option(parser)
-    options = parser.parse_args()
-    run = partial(play, Soak, Plan(options.seed, options.minutes, 4, 1, "knet", options.packages))
-    return runner.main(options, [runner.Case(f"seed-{options.seed}", runner.repeat(options, "seed", "minutes"), run)])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

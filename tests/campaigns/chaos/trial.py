@@ -107,6 +107,23 @@ class Outcome:
     """The events around the first violation, as seen by the affected client and by a client on another node."""
     growth: str = ""
 
+    def report(self) -> Iterator[str]:
+        faults = ", ".join(f"{count} × {kind}" for kind, count in self.faults.most_common())
+        yield f"faults: {self.faults.total()} ({faults}); {self.left_out.total()} found their target down and were left out"
+        messages = f"messages sent {self.sent}, delivered {self.delivered}"
+        yield f"programs: {self.programs}; {messages}; membership changes told {self.changes}"
+        yield f"rings: {self.rings}; longest time in which two nodes believed in quorum apart: {self.overlap_seconds:.2f} s"
+        yield f"quorum replies, each checked against the executive's pauses: {self.replies}"
+        if self.cycles:
+            yield f"knet sequence cycles by node: {', '.join(f'{cycles:.1f}' for cycles in self.cycles)}"
+        if self.gave_up:
+            yield f"nodes that ended after repeated deaths of their engines: {self.gave_up}"
+        yield f"largest growth of a process: {self.growth}"
+        for known_bug, count in self.excused.items():
+            yield f"excused at upstream nodes: {count} × {known_bug}"
+        yield f"violations: {len(self.violations)}"
+        yield from self.excerpts
+
 
 class Watcher:
     """Records one node's quorum notifications throughout the trial."""

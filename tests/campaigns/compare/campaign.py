@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from devtools.lab import runner
 from devtools.lab.workers import in_parallel
 from tests.campaigns.compare import ring, verdict
 from tests.campaigns.compare.accepted import Evidence, accepted
@@ -39,17 +38,6 @@ class Result:
     def excused(self) -> list[str]:
         return list(verdict.excused(self.runs, self.controls))
 
-    def for_runner(self) -> runner.Result:
-        details = {
-            "seed": self.scenario.seed,
-            "scenario": str(self.scenario),
-            "explained": self.explained,
-            "excused": self.excused,
-            "runs": [_summary(run) for run in self.runs],
-            "controls": [{"spread": control.spread} | _summary(control.run) for control in self.controls],
-        }
-        return runner.Result(f"{self}\n", self.findings, details, verdict.is_doubtful(self.runs, self.controls))
-
     def __str__(self) -> str:
         """The scenario, a table in which an asterisk marks what is beyond the tolerance, and the verdict."""
         lines = [textwrap.fill(str(self.scenario), 120), f"{'':31}" + "".join(f"{metric:>13} " for metric in Metric)]
@@ -66,10 +54,6 @@ class Result:
         lines += [f"excused: {excess}" for excess in self.excused]
         lines += [f"FAILED: {finding}" for finding in self.findings] or ["passed"]
         return "\n".join(line.rstrip() for line in lines)
-
-
-def _summary(run: Run) -> dict[str, object]:
-    return {"figures": run.figures, "lag": run.lag, "worse": sorted(map(str, verdict.differences(run)))}
 
 
 def play_rings(build: Build, scenario: Scenario, logs: Path, names: Sequence[Ring]) -> dict[Ring, ring.Outcome]:

@@ -85,7 +85,7 @@ SAMPLE_EVERY: Final = 23
 
 
 def draw(seed: int) -> Scenario:
-    """Generate the scenario that ``make compare`` runs for a seed."""
+    """Generate the comparison's scenario for a seed."""
     is_ordeal = seed % ORDEAL_EVERY == 0 and seed not in SICK_SEEDS
     scenario = ordeals.draw(seed, seed // ORDEAL_EVERY - 1) if is_ordeal else at_random(seed)
     return replace(scenario, overrides=seed % SAMPLE_EVERY != 0)

@@ -9,7 +9,7 @@ from tests.campaigns.plan import Kind
 
 
 class Mistake(StrEnum):
-    """Faults that the generator of ``make compare`` does not draw: mostly mistakes in one node's configuration."""
+    """Faults that the comparison's generator does not draw: mostly mistakes in one node's configuration."""
 
     WRONG_KEY = "restarted with another key"
     MISSING_KEY = "started without a key file"

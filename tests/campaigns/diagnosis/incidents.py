@@ -92,7 +92,7 @@ class Incident:
 
 
 def incident(seed: int) -> Incident:
-    """Generate an incident with one or two causes: the first faults of a ``make compare`` scenario, mistakes, or both."""
+    """Generate an incident with one or two causes: the first faults of a comparison's scenario, mistakes, or both."""
     if seed % SITUATION_EVERY == 0:
         return situation(seed)
     random = Random(f"{seed}/diagnosis")

@@ -68,6 +68,7 @@ class Command:
         os.setsid()  # Linux shares CPU time between sessions, and a starved command would report its daemon as hung.
         for number, file in enumerate(self._files, 1):
             os.dup2(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), number)
+        sys.stdout, sys.stderr = (os.fdopen(number, "w") for number in (1, 2))  # pytest has replaced them.
         holder = self._node.lab.network._holders[self._node.number].pid
         for namespace in [os.open(f"/proc/{holder}/ns/{kind}", os.O_RDONLY) for kind in ("net", "mnt")]:
             if ctypes.CDLL(None, use_errno=True).setns(namespace, 0):

@@ -1,1 +1,1 @@
-"""Long reconfiguration tests with real daemons: ``make bounds`` and ``make reconfigure``."""
+"""Reconfiguration of real daemons: random reloads, and settings at their bounds."""

@@ -1,14 +1,9 @@
-"""Property: a configuration that passes validation starts, reloads and carries a 1 MB message, with any number at its bounds.
-
-``python -m tests.campaigns.reconfigure.bounds [TEXT ...]`` tries each numeric setting (whose name contains a TEXT) alone.
-"""
+"""Checks that a valid configuration starts, reloads and carries a 1 MB message, with any number at its bounds."""
 
 import copy
 import os
-import sys
 import tempfile
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 import yaml
@@ -19,7 +14,6 @@ from corosyncd.config import schema
 from corosyncd.config.kinds import RANGES, Dscp, Whole
 from corosyncd.config.knet_settings import COMPRESSION_LEVELS
 from corosynclab import Lab, wait_until
-from devtools.lab import runner
 from libcfg import Cfg
 from libcpg import Cpg, Deliver
 from tests.support.config_files import load_text
@@ -109,22 +103,8 @@ def check(values):
             )
 
 
-def play(key, _folder):
-    """Try a key at its smallest, smallest positive and largest value; 0 often selects the default."""
+def extremes(key):
+    """Yield settings with a key at its smallest, smallest positive and largest value; 0 often selects the default."""
     for others in COMPANIONS.get(key, [{}]):
         for value in sorted({extreme(key, limit, others) for limit in (1, *NUMERIC[key])}):
-            print(others | {key: value}, flush=True)
-            check(others | {key: value})
-    return runner.Result()
-
-
-def main():
-    parser = runner.parser("tests.campaigns.reconfigure.bounds", __doc__, "build/bounds", jobs=2)
-    parser.add_argument("texts", nargs="*", default=[""], metavar="TEXT")
-    options = parser.parse_args()
-    keys = [key for key in NUMERIC if any(text in key for text in options.texts)] or parser.error("no setting matches")
-    return runner.main(options, [runner.Case(key, key, partial(play, key)) for key in keys])
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+            yield others | {key: value}

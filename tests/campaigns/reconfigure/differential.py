@@ -1,25 +1,21 @@
 """Applies the same random edits to a corosyncd ring, an upstream ring and a mixed ring, and compares them after each step.
 
-``python -m tests.campaigns.reconfigure.differential --steps 300 --seed 1``. What is not compared is listed under
-docs/reference/differences.md "Reloads".
+What is not compared is listed under docs/reference/differences.md "Reloads".
 """
 
 import re
-import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from random import Random
 
 from coroipc.errors import CorosyncError
-from devtools.lab import runner
 from tests.campaigns.reconfigure import edits
 from tests.campaigns.reconfigure.ring import Split, started
 
 UPSTREAM_NODES = {"corosyncd": (), "upstream": (1, 2, 3, 4), "mixed": (2, 4)}
 SETTLE_SECONDS = 40
 POLL_SECONDS = 0.5
-STEPS_PER_LAB = 75
 
 
 def differs_by_intent(key, configuration):
@@ -132,24 +128,22 @@ def check_prediction(prediction, before, after):
 
 
 def schedule(seed, steps):
-    """Yield each step's edit, requesting node, and the configurations before and after. All kinds of edit take turns."""
+    """Yield each step's edit, requesting node, and the edited configuration. All kinds of edit take turns."""
     random, configuration, deck = Random(seed), edits.Configuration(), []
     for _ in range(steps):
         deck = deck or random.sample(edits.EDITS, len(edits.EDITS))
         edit, requester = deck.pop(), random.choice(edits.PERMANENT)
         new = edits.edited(random, configuration, edit)
-        yield edit, requester, configuration, new
+        yield edit, requester, new
         if edit not in edits.REFUSED:
             configuration = new
 
 
-def run(seed, steps, start=1):
-    planned = list(schedule(seed, steps))[start - 1 :]
-    _edit, _requester, first, _new = planned[0]
+def run(seed, steps):
     with ExitStack() as stack:
-        trial = Trial(stack, first)
+        trial = Trial(stack, edits.Configuration())
         trial.compare()
-        for number, (edit, requester, _old, new) in enumerate(planned, start):
+        for number, (edit, requester, new) in enumerate(schedule(seed, steps), 1):
             print(f"step {number}: {edit.__name__} from node {requester}: {new}", flush=True)
             try:
                 trial.step(new, requester, edit not in edits.REFUSED)
@@ -157,23 +151,4 @@ def run(seed, steps, start=1):
                 error.add_note(trial.logs())
                 raise
         messages = sum(sum(ring.traffic.sent.values()) for ring in trial.rings.values())
-    return runner.Result(f"steps {start} to {steps} agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")
-
-
-def case(seed, start, end):
-    arguments = f"--seed {seed} --steps {end} --start {start}"
-    return runner.Case(f"seed-{seed}-step-{start}", arguments, lambda _folder: run(seed, end, start))
-
-
-def main():
-    parser = runner.parser("tests.campaigns.reconfigure.differential", __doc__, "build/reconfigure")
-    parser.add_argument("--steps", type=runner.positive, default=300)
-    parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--start", type=runner.positive, default=1, help="skip to this step, to reproduce a failure")
-    options = parser.parse_args()
-    starts = range(options.start, options.steps + 1, STEPS_PER_LAB)
-    return runner.main(options, [case(options.seed, start, min(start + STEPS_PER_LAB - 1, options.steps)) for start in starts])
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    print(f"{steps} steps agreed, under {messages} messages; upstream splits: {trial.upstream_splits}")

@@ -1,8 +1,7 @@
-"""The replicated dictionary on a mixed ring of real daemons, under random faults. Requirements: as for ``make interop``."""
+"""The replicated dictionary on a mixed ring of real daemons, under random faults."""
 
 import json
 import math
-import shutil
 import signal
 import sys
 import time
@@ -11,9 +10,7 @@ from contextlib import ExitStack
 from functools import partial
 from random import Random
 
-from corosynclab import Lab, faults, wait_until
-from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
-from devtools.lab import runner
+from corosynclab import faults, wait_until
 from tests.simulation.replication.linearizability import Grant, Operation, token_violations, violations
 
 RESUME_SECONDS = 2.0
@@ -189,31 +186,3 @@ class Chaos:
             if seconds > RESUME_SECONDS:
                 problems.append(f"the service resumed {seconds:.1f} s after the ring of {formed - self.origin:.1f} s")
         return problems
-
-
-def play(options, folder):
-    upstream = range(1, options.upstream + 1)
-    with Lab(options.nodes, namespaces=True, upstream=upstream, totem=SHORT_TOKEN, system=NO_REAL_TIME) as lab:
-        lab.start()
-        chaos = Chaos(lab, options.seed, folder)
-        chaos.run(60 * options.minutes)
-    if not (problems := chaos.check()):
-        shutil.rmtree(folder)
-    counts = ", ".join(f"{name}: {number}" for name, number in sorted(chaos.counts.items()))
-    resumed = f"resumed within {chaos.slowest:.2f} s of the ring, restarted replicas within {chaos.slowest_restart:.2f} s"
-    return runner.Result(f"{counts}\nthe service {resumed}", problems)
-
-
-def main():
-    parser = runner.parser("tests.campaigns.replication.chaos", __doc__, "build/replication")
-    parser.add_argument("--minutes", type=runner.minutes, default=10)
-    parser.add_argument("--nodes", type=runner.positive, default=3)
-    parser.add_argument("--upstream", type=int, default=1, help="how many of the nodes run Corosync (1)")
-    parser.add_argument("--seed", type=int, default=1)
-    options = parser.parse_args()
-    arguments = runner.repeat(options, "seed", "minutes", "nodes", "upstream")
-    return runner.main(options, [runner.Case(f"seed-{options.seed}", arguments, partial(play, options))])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

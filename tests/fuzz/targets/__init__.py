@@ -45,7 +45,7 @@ TARGETS: Final[dict[str, Callable[[], Target]]] = {
     "configuration": ConfigurationTarget,
     "log records": LogRecordsTarget,
 }
-"""The targets by command-line name."""
+"""The targets by name."""
 SHARES: Final[dict[str, int]] = {
     "frames": 320,
     "knet": 30,

@@ -1,22 +1,16 @@
-"""Two seeded checks of the locks on the simulated ring: python -m tests.simulation.applications.lease_sweeps --seeds 500
+"""Two seeded checks of the locks on the simulated ring.
 
 ``any_faults`` looks for two holders. ``within_the_lease`` looks for a lock that was lost without need.
 In some seeds of both, replicas run the previous release.
 """
 
-import argparse
 import asyncio
-import logging
 import random
-import sys
-from collections import Counter
 from contextlib import suppress
 
-from corosyncsim import simulate
 from corosyncsim.injection.injector import Injector
 from corosyncsim.plan import faults
 from corosyncsim.services.service_faults import NAMES
-from devtools.lab.runner import positive
 from libcpg import AsyncCpg, CorosyncError
 from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
 
@@ -160,33 +154,3 @@ async def within_the_lease(make, *, mixed=True):
         await asyncio.sleep(1.5)
         assert (service.losses, service.holder()) == ([], holder), "a lock was lost"
     return service
-
-
-SWEEPS = {each.__name__: each for each in (any_faults, within_the_lease)}
-
-
-def main():
-    parser = argparse.ArgumentParser(prog="python -m tests.simulation.applications.lease_sweeps", description=__doc__)
-    parser.add_argument("--seeds", type=positive, default=500, help="how many (500)")
-    parser.add_argument("--first", type=int, default=1, help="the first seed (1)")
-    parser.add_argument("--only", choices=SWEEPS, help="run one check (both)")
-    options = parser.parse_args()
-    logging.getLogger().addHandler(logging.NullHandler())
-    counts = Counter(failed=0)
-    for seed in range(options.first, options.first + options.seeds):
-        for name in [options.only] if options.only else SWEEPS:
-            try:
-                service = simulate(SWEEPS[name], seed=seed)
-                counts.update(grants=len(service.grants), losses=len(service.losses))
-            except Exception as error:
-                if options.seeds == 1:
-                    raise
-                counts["failed"] += 1
-                print(f"seed {seed}, {name}: {error!r}", flush=True)
-            counts["runs"] += 1
-    print(", ".join(f"{name}: {number}" for name, number in counts.items()))
-    return bool(counts["failed"])
-
-
-if __name__ == "__main__":
-    sys.exit(main())

@@ -1,4 +1,4 @@
-"""Check elections and recovery exhaustively, within bounds: python -m tests.simulation.replication.model
+"""Check elections and recovery exhaustively, within bounds.
 
 Every decision is made by the real ``Ballot`` and ``Quorums``. The rest is an abstraction that permits more than ``Core`` does:
 any replica with state may call a ballot for any higher epoch at any time, and every message may be lost, duplicated, reordered or
@@ -9,8 +9,6 @@ The model must fail without the incarnation check. The last-promise check is red
 needs both others; without it, the model fails for four.
 """
 
-import argparse
-import sys
 from collections import deque
 from functools import cache
 from itertools import combinations
@@ -260,18 +258,3 @@ MUTANTS = {
 }
 LARGE = Bounds(ballots=3)
 SAFE = [(Model, LARGE), (Model, SMALL._replace(directories=True)), (Model, FOUR), (NoLastPromiseCheck, LARGE)]
-
-
-def main():
-    argparse.ArgumentParser(prog="python -m tests.simulation.replication.model", description=__doc__).parse_args()
-    failed = False
-    for kind, bounds in [*MUTANTS.items(), *SAFE]:
-        model = kind(bounds)
-        trace = model.search()
-        print(f"{kind.__name__}, {bounds}: {model.states} states", *trace or ["no violation"], sep="\n  ", flush=True)
-        failed |= bool(trace) == ((kind, bounds) in SAFE)
-    return failed
-
-
-if __name__ == "__main__":
-    sys.exit(main())

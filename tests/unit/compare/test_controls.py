@@ -47,7 +47,7 @@ def test_a_figure_that_corosync_reaches_with_other_spacing_passes_and_is_reporte
     passed = result({2: (22, 22)}, metric)
     assert not passed.findings
     assert [control.spread for control in passed.controls] == [1, 2]
-    assert passed.for_runner().details["explained"] == [f"{metric} (corosyncd against upstream)"]
+    assert passed.explained == [f"{metric} (corosyncd against upstream)"]
     assert "20 against 10 s; Corosync does as badly with the faults further apart" in str(passed)
 
 

@@ -6,7 +6,6 @@ import pytest
 
 from devtools.lab.shaping import Cable
 from tests.campaigns.compare import generator, ordeals
-from tests.campaigns.compare.__main__ import summarise
 from tests.campaigns.compare.campaign import Result
 from tests.campaigns.compare.metrics import Metric
 from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
@@ -71,7 +70,7 @@ def test_a_longer_time_with_two_quorums_fails():
 )
 def test_an_excused_excess_is_printed_with_its_figures(runs, text):
     result = Result(generator.draw(1), runs)
-    (excess,) = result.for_runner().details["excused"]
+    (excess,) = result.excused
     assert text in excess
     assert str(result).endswith(f"excused: {excess}\npassed")
 
@@ -173,9 +172,3 @@ def test_sick_node_scenarios_cover_every_sickness_and_strike_only_nodes_that_are
 def test_an_impossible_cable_is_refused(wrong):
     with pytest.raises(ValueError, match=r"must|needs"):
         Cable(**wrong)
-
-
-@pytest.mark.parametrize(("strict", "doubtful", "fails"), [("1", True, True), ("1", False, False), ("", True, False)])
-def test_a_doubtful_pass_fails_only_the_release_check(strict, doubtful, fails, monkeypatch):
-    monkeypatch.setenv("COROSYNCD_FORBID_SKIPS", strict)
-    assert bool(summarise({"crash": {"doubtful": doubtful}})) is fails

@@ -8,29 +8,25 @@ from corosyncsim.plan.faults import draw
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
 from devtools.simulator import __main__ as simulator
-from tests.campaigns.changes import __main__ as changes
-from tests.campaigns.diagnosis import __main__ as diagnosis
+from tests.campaigns.diagnosis.scoring import shortfall
 
-
-@pytest.mark.parametrize(("outcome", "reason"), [("done", None), ("rerun", None), ("refused", "no command succeeded")])
-def test_changes(outcome, reason):
-    assert changes.summarise({"seed-1": {"commands": [["node add", "refused"], ["link add", outcome]]}}) == reason
+NAMED = {"name": "seed-1", "is_incident": True, "nameable": True, "missed": False, "followed": True, "steady": True}
 
 
 @pytest.mark.parametrize(
-    ("count", "details", "reason"),
+    ("results", "reason"),
     [
-        (20, {}, None),
-        (20, {"nameable": False}, "no incident had an observable cause"),
-        (20, {"followed": []}, "no remedy was followed"),
-        (20, {"unsteady": True}, "no incident became steady"),
-        (20, {"nameable": False, "replay": "--count 0 --healthy 1"}, None),
-        (1, {"nameable": False}, None),
+        ([NAMED] * 18 + [NAMED | {"missed": True}] * 2, None),
+        ([NAMED] * 8 + [NAMED | {"missed": True}], "explain --ssh missed 1 of 9 observable causes: seed-1"),
+        ([NAMED | {"nameable": False}] * 20, "no incident had an observable cause"),
+        ([NAMED | {"followed": False}] * 20, "no remedy was followed"),
+        ([NAMED | {"steady": False}] * 20, "no incident became steady"),
+        ([NAMED | {"nameable": False, "is_incident": False}] * 20, None),
+        ([NAMED | {"nameable": False}], None),
     ],
 )
-def test_diagnosis(count, details, reason):
-    record = {"replay": "--seed 1", "nameable": True, "followed": ["start"]} | details
-    assert diagnosis.summarise({f"seed-{seed}": record for seed in range(count)}) == reason
+def test_diagnosis(results, reason):
+    assert shortfall(results) == reason
 
 
 @pytest.mark.parametrize(("seeds", "held", "status"), [("1-50", True, 0), ("1-50", False, 1), ("7", False, 0)])

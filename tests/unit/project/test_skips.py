@@ -21,6 +21,7 @@ def test_skips_fail_only_when_forbidden(forbid, status, summary, tmp_path, monke
     shutil.copy(ROOT / "tests/conftest.py", tmp_path)
     for name, source in SKIPS.items():
         (tmp_path / f"test_{name}.py").write_text(f"import pytest\n{source}\n")
+    monkeypatch.setenv("PYTHONPATH", str(ROOT))
     monkeypatch.setenv("COROSYNCD_FORBID_SKIPS", forbid)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     command = [sys.executable, "-m", "pytest", "--continue-on-collection-errors"]

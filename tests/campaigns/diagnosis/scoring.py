@@ -1,8 +1,4 @@
-"""Score the diagnosis on drawn incidents and on healthy clusters. Needs root.
-
-It passes if no view is wrong or calls a sick cluster healthy, explain --ssh names the causes of 90 % of the
-incidents in which they can be observed, every remedy that it offers works, and no healthy cluster raises an alarm.
-"""
+"""Stages an incident, and scores the diagnosis on it and on a whole campaign."""
 
 from __future__ import annotations
 
@@ -10,20 +6,16 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 import time
 from collections import defaultdict
-from functools import cache, partial
+from collections.abc import Mapping, Sequence
 from http.client import HTTPException
 from pathlib import Path
-from tempfile import TemporaryDirectory
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from corosynclab import Lab, LabError
-from corosynclab.node import PACKAGES
-from devtools.lab import runner
 from tests.campaigns.compare.build import Build
-from tests.campaigns.diagnosis import advice, incidents, views
+from tests.campaigns.diagnosis import advice
 from tests.campaigns.diagnosis.incidents import Incident
 from tests.campaigns.diagnosis.judge import Judge, Shortcoming, Verdict
 from tests.campaigns.diagnosis.stage import Observed, staged
@@ -31,6 +23,7 @@ from tests.campaigns.diagnosis.stage import Observed, staged
 SAMPLE_INCIDENTS = 15
 """A run of this many incidents must exercise every check. Fewer may be the replay of a failure."""
 NAMED_SHARE: Final = 0.9
+"""Of the incidents whose causes can be observed, the share in which ``explain --ssh`` must name them."""
 BUSY_SECONDS: Final = 0.3
 """A host that delays a step by this much may cause faults of its own."""
 BUSY_LOAD: Final = 10 * len(os.sched_getaffinity(0))
@@ -54,14 +47,16 @@ class Result(NamedTuple):
     def is_doubtful(self) -> bool:
         return bool(self.shortcomings) and (self.lag > BUSY_SECONDS or self.load > BUSY_LOAD)
 
-    def for_runner(self) -> runner.Result:
-        """A missed cause does not fail its incident, but counts towards NAMED_SHARE."""
-        verdicts = {each.verdict for each in self.shortcomings}
-        findings = [self.error] if self.error else sorted(map(str, verdicts - {Verdict.MISSED}))
-        details = {"nameable": self.nameable, "missed": Verdict.MISSED in verdicts, "unsteady": not self.steady}
-        return runner.Result(
-            str(self), findings, details | {"repeated": self.repeated, "busy": self.is_doubtful, "followed": self.followed}
-        )
+    def findings(self) -> list[str]:
+        """Return why the incident fails. A missed cause does not fail it, but counts towards NAMED_SHARE."""
+        verdicts = {shortcoming.verdict for shortcoming in self.shortcomings}
+        return [self.error] if self.error else sorted(map(str, verdicts - {Verdict.MISSED}))
+
+    def facts(self) -> dict[str, Any]:
+        """Return what ``shortfall`` needs to know."""
+        missed = any(shortcoming.verdict is Verdict.MISSED for shortcoming in self.shortcomings)
+        facts = {"nameable": self.nameable, "missed": missed, "steady": self.steady, "followed": bool(self.followed)}
+        return facts | {"name": self.incident.name}
 
     def __str__(self) -> str:
         grouped = defaultdict(list)
@@ -129,51 +124,18 @@ def save_views(result: Result, seen: Observed, folder: Path) -> None:
         (folder / f"node{view.node}" / view.name.split()[0].replace("/", "served-")).write_text(view.output)
 
 
-def summarise(records: runner.Records) -> str | None:
-    def having(detail: str) -> list[str]:
-        return [name for name, record in records.items() if record.get(detail)]
-
-    nameable, missed = having("nameable"), having("missed")
-    print(f"Incidents with an observable cause that explain --ssh missed: {len(missed)} of {len(nameable)}", *missed)
-    print("Remedies followed:", sum(len(record.get("followed", ())) for record in records.values()))
-    print("Run twice:", *having("repeated") or ["none"])
-    print("Failed on a busy host:", *having("busy") or ["none"])
-    print("Never steady, so not compared with the daemons' quorum:", *having("unsteady") or ["none"])
-    incident_names = [name for name, record in records.items() if "--healthy" not in record["replay"]]
-    if len(incident_names) >= SAMPLE_INCIDENTS:
+def shortfall(results: Sequence[Mapping[str, Any]]) -> str | None:
+    """Return why a campaign fails as a whole, if it does. Each result has ``Result.facts`` and ``is_incident``."""
+    incidents = [result for result in results if result["is_incident"]]
+    nameable = sum(result["nameable"] for result in results)
+    if len(incidents) >= SAMPLE_INCIDENTS:
         if not nameable:
             return "no incident had an observable cause"
-        if not having("followed"):
+        if not any(result["followed"] for result in results):
             return "no remedy was followed"
-        if set(incident_names) <= set(having("unsteady")):
+        if not any(result["steady"] for result in incidents):
             return "no incident became steady"
-    return "explain --ssh missed too many causes" if len(nameable) - len(missed) < NAMED_SHARE * len(nameable) else None
-
-
-def main() -> int:
-    parser = runner.parser("tests.campaigns.diagnosis", __doc__, "build/diagnosis", jobs=3)
-    parser.add_argument("--seed", type=int, nargs="+", default=[1], help="the first seed, or several (1)")
-    parser.add_argument("--count", type=int, default=1, help="incidents to run from each seed (1)")
-    parser.add_argument("--healthy", type=int, default=0, help="healthy clusters from each seed; 20 cover every layout")
-    options = parser.parse_args()
-    if min(options.count, options.healthy, *options.seed) < 0 or not options.count + options.healthy:
-        parser.error("expected no negative number, and at least one incident or healthy cluster")
-    drawn = {f"--seed {seed}": incidents.incident(seed) for seed in runner.seeds(options.seed, options.count)}
-    for seed in runner.seeds(options.seed, options.healthy):
-        drawn[f"--seed {seed} --count 0 --healthy 1"] = incidents.healthy(seed)
-    with TemporaryDirectory(prefix="corosyncd-diagnosis-") as programs:
-        # Without cached bytecode, compiling would take most of the CPU time of each daemon's start and each login.
-        os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-        os.environ["PYTHONPYCACHEPREFIX"] = f"{programs}/bytecode"
-        views.preload()
-        build = cache(partial(Build.prepare, PACKAGES, Path(programs)))
-
-        def play(incident: Incident, folder: Path) -> runner.Result:
-            return run(incident, build(), folder).for_runner()
-
-        cases = [runner.Case(each.name, arguments, partial(play, each), str(each)) for arguments, each in drawn.items()]
-        return runner.main(options, cases, summarise, prepare=build)
-
-
-if __name__ == "__main__":
-    sys.exit(main())
+    missed = [result["name"] for result in results if result["missed"]]
+    if nameable - len(missed) < NAMED_SHARE * nameable:
+        return f"explain --ssh missed {len(missed)} of {nameable} observable causes: {', '.join(missed)}"
+    return None

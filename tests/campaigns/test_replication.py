@@ -1,0 +1,54 @@
+"""The replicated dictionary and its locks under faults: on a model of the ring, on the simulated ring, and on real daemons."""
+
+import shutil
+
+import pytest
+
+from corosynclab import Lab
+from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
+from corosyncsim import simulate
+from tests.campaigns.replication.chaos import Chaos
+from tests.simulation.applications.bank import transfers
+from tests.simulation.applications.lease_sweeps import any_faults, within_the_lease
+from tests.simulation.replication.budgets import Budgets
+from tests.simulation.replication.deployments import Deployments
+from tests.simulation.replication.healthy import Healthy
+from tests.simulation.replication.simulation import DurableSimulation, Simulation
+from tests.simulation.replication.updates import Updates
+
+SCENARIOS = {
+    "faults": Simulation,
+    "durable": DurableSimulation,
+    "updates": Updates,
+    "budgets": Budgets,
+    "deployments": Deployments,
+    "healthy": Healthy,
+}
+
+
+@pytest.mark.campaign(seeds=1, minutes=2)
+def test_mixed_ring(seed, minutes, logs):
+    with Lab(3, namespaces=True, upstream=[1], totem=SHORT_TOKEN, system=NO_REAL_TIME) as lab:
+        lab.start()
+        chaos = Chaos(lab, seed, logs)
+        chaos.run(60 * minutes)
+    problems = chaos.check()
+    print(dict(chaos.counts))
+    print(f"resumed within {chaos.slowest:.2f} s of the ring, restarted replicas within {chaos.slowest_restart:.2f} s")
+    assert problems == []
+    shutil.rmtree(logs)
+
+
+@pytest.mark.campaign(seeds=20)
+@pytest.mark.parametrize("name", SCENARIOS)
+def test_history(seed, name):
+    scenario = SCENARIOS[name](seed)
+    problems = scenario.run()
+    print(dict(scenario.counts), "at most:", dict(scenario.worst))
+    assert problems == []
+
+
+@pytest.mark.campaign(seeds=5)
+@pytest.mark.parametrize("application", [any_faults, within_the_lease, transfers])
+def test_application(seed, application):
+    simulate(application, seed=seed)
