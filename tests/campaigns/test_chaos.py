@@ -9,10 +9,12 @@ RINGS = {"knet": (3, 2, "knet"), "udpu": (5, 0, "udpu"), "small": (2, 1, "udpu")
 """The numbers of corosyncd and Corosync nodes, and the transport. CI runs the small ring."""
 SHOWN_LIMIT = 8
 
+pytestmark = pytest.mark.pure  # The build under test starts with aged counters.
+
 
 def check(outcome):
     print(*outcome.report(), sep="\n")
-    assert outcome.violations[:SHOWN_LIMIT] == []
+    assert not outcome.violations, "\n".join(outcome.violations[:SHOWN_LIMIT])
     assert outcome.replies, "no quorum reply was checked"
 
 

@@ -35,7 +35,7 @@ def test_mixed_ring(seed, minutes, logs):
     problems = chaos.check()
     print(dict(chaos.counts))
     print(f"resumed within {chaos.slowest:.2f} s of the ring, restarted replicas within {chaos.slowest_restart:.2f} s")
-    assert problems == []
+    assert not problems, "\n".join(problems)
     shutil.rmtree(logs)
 
 
@@ -45,7 +45,7 @@ def test_history(seed, name):
     scenario = SCENARIOS[name](seed)
     problems = scenario.run()
     print(dict(scenario.counts), "at most:", dict(scenario.worst))
-    assert problems == []
+    assert not problems, "\n".join(problems)
 
 
 @pytest.mark.campaign(seeds=5)

@@ -21,13 +21,13 @@ KNOWN_HARMS = dict(re.findall(r"^world (\d+): (.*)", (ROOT / "tests/data/trades.
 
 def check_cluster(seed):
     report, _ = execute(_plan(_parser().parse_args(["campaign"]), seed))
-    assert report.violations == (), f"{PROGRAM} run --seeds {seed} {' '.join(CAMPAIGN)} shrinks it"
+    assert not report.violations, f"{report.violations[0]}\nTo shrink it: {PROGRAM} run --seeds {seed} {' '.join(CAMPAIGN)}"
     return report.mechanisms
 
 
 def check_quarantine(seed):
     report, _ = execute_sampled(sick_nodes(seed))
-    assert report.violations == (), f"{PROGRAM} replay {seed} --plans quarantine shows its trace"
+    assert not report.violations, f"{report.violations[0]}\nTo trace it: {PROGRAM} replay {seed} --plans quarantine"
     return report.mechanisms
 
 
