@@ -1,6 +1,6 @@
 """The only departures from the default settings that labs and harnesses make to fit many daemons on a small host.
 
-Any other setting belongs to the test that needs it. The fencing tests and a sample of ``make compare`` use none of these.
+Any other setting belongs to the test that needs it. The fencing tests and a sample of the comparison use none of these.
 """
 
 from __future__ import annotations

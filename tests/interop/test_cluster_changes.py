@@ -1,6 +1,6 @@
 """``setup``, ``node``, ``link`` and ``config sync`` on hosts in namespaces.
 
-``make changes`` runs the tests with OpenSSH's server; the one in CI uses a stand-in for ssh.
+``make exhaustive`` runs the tests with OpenSSH's server; the one in CI uses a stand-in for ssh.
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Three fixed scenarios of ``make compare``.
+"""Three fixed scenarios of the comparison with Corosync.
 
 A busy host shifts most metrics by seconds, so only those that these scenarios change by a whole timeout are compared. The other
 assertions are bounds that a slow host cannot violate.

@@ -1,6 +1,6 @@
 """Sixteen incidents on real daemons: ``status``, ``explain`` and ``doctor`` must name the cause, and say nothing wrong.
 
-Each is staged at node3. One runs in CI; all of them with ``make incidents``, which also needs ping.
+Each is staged at node3. One runs in CI; all of them with ``make exhaustive``, which also needs ping.
 """
 
 import gzip

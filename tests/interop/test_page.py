@@ -1,4 +1,4 @@
-"""The live page in headless Chromium, against real daemons (``make monitoring``). Screenshots go to build/screenshots."""
+"""The live page in headless Chromium, against real daemons. Screenshots go to build/screenshots."""
 
 import re
 import sys

@@ -1,4 +1,4 @@
-"""Debian's Prometheus scrapes a mixed cluster, with the shipped alert rules and dashboard (``make monitoring``)."""
+"""Debian's Prometheus scrapes a mixed cluster, with the shipped alert rules and dashboard."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""A few steps of ``python -m tests.campaigns.changes``, with real daemons, sshd and Pacemaker."""
+"""A few steps of tests/campaigns/test_changes.py, with real daemons, sshd and Pacemaker."""
 
 import pytest
 

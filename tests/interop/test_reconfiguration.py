@@ -1,4 +1,4 @@
-"""Reloads beside upstream nodes and under Pacemaker, and short runs of ``make reconfigure`` and ``make bounds``."""
+"""Reloads beside upstream nodes and under Pacemaker, and short runs of tests/campaigns/test_reconfigure.py."""
 
 import json
 import sys
@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 
 CTL = (sys.executable, "-m", "corosyncctl")
 WAITS = ("token", "token_coefficient", "token_retransmit", "token_retransmits_before_loss_const", "join", "consensus")
-"""Each is tested alone by ``make bounds``. At their bounds together, they leave no way to recover from one late packet."""
+"""Each is tested alone by the campaign. At their bounds together, they leave no way to recover from one late packet."""
 
 
 @pytest.mark.extensive

@@ -1,1 +1,1 @@
-"""The checks that are too slow for CI: ``make release-check``."""
+"""The checks that are too slow for CI: ``make exhaustive`` runs all, and the release gate a sample."""

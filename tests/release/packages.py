@@ -1,7 +1,8 @@
 """The software of booted machines: a cluster's root file system, and the packages that they migrate between."""
 
-from tests.release.cache import CHECKOUT, OLDEST_COMMIT, build, debian, oldest_release, source_files
-from tests.release.ledger import git
+import shlex
+
+from tests.release.cache import CHECKOUT, OLDEST_COMMIT, build, debian, oldest_release, shell, source_files
 from tests.support.packaged import DEBIAN
 
 RELEASE = "bookworm"
@@ -73,7 +74,7 @@ def current_dist(release):
     As in a release, the version has the commit's time. Debian 13's packages are thus an upgrade of Debian 12's, whichever were
     built first.
     """
-    time = git(CHECKOUT, "log", "-1", "--format=%ct", "--", *PRODUCT).strip()
+    time = shell(f"git log -1 --format=%ct -- {shlex.join(PRODUCT)}").strip()
     return build("package", release, f"export SOURCE_DATE_EPOCH={time}{COMPILED}", CHECKOUT, _product())
 
 

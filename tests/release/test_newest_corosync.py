@@ -2,9 +2,9 @@
 
 from devtools.hosts.container import Machine
 from tests.release.cache import TIME_LIMIT, copy_source, debian
-from tests.release.steps import C_CLIENTS
 
-PACKAGES = (*C_CLIENTS, "systemd-sysv", "dbus", "procps", "python3-dev", "python3-venv")
+LIBRARIES = ("libcpg-dev", "libcmap-dev", "libquorum-dev", "libvotequorum-dev", "gcc", "libc6-dev", "make")
+PACKAGES = (*LIBRARIES, "corosync", "iproute2", "nftables", "systemd-sysv", "dbus", "procps", "python3-dev", "python3-venv")
 INSTALL = """
 systemctl disable corosync
 cp -r . /root

@@ -1,4 +1,4 @@
-"""Next steps as data: commands, where to run them, and their result. ``make diagnosis`` follows them."""
+"""Next steps as data: commands, where to run them, and their result. The diagnosis campaign follows them."""
 
 from __future__ import annotations
 

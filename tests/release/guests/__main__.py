@@ -10,7 +10,6 @@ import time
 from pathlib import Path
 
 from devtools.hosts import rack
-from devtools.lab.runner import minutes
 from devtools.lab.workers import interrupt_once
 from tests.release.guests import image
 from tests.release.guests.cluster import COMMAND_SECONDS, started
@@ -27,7 +26,7 @@ def main():
     up.add_argument("layout", choices=LAYOUTS)
     up.add_argument("--daemon", choices=("corosyncd", "corosync"), default="corosyncd")
     up.add_argument("--build", type=Path, metavar="FOLDER", help="a build compiled on Debian 12 (default: this checkout, pure)")
-    up.add_argument("--minutes", type=minutes, default=120, help="stop after this time (default: 120)")
+    up.add_argument("--minutes", type=float, default=120, help="stop after this time (default: 120)")
     run = commands.add_parser("run", help="run a bash script on a host")
     run.add_argument("host", choices=rack.HOSTS)
     run.add_argument("script")

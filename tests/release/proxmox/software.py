@@ -5,7 +5,6 @@ from pathlib import Path
 
 from corosynclab import LabError
 from tests.release.cache import debian
-from tests.release.steps import VARIABLES
 
 RELEASE = "trixie"
 """The base of Proxmox VE 9."""
@@ -25,5 +24,5 @@ def pve_cluster_package():
     """Return the path of the package with pmxcfs and its unit. Raises LabError unless VARIABLE names a file."""
     given = os.environ.get(VARIABLE, "")
     if not Path(given).is_file():
-        raise LabError(f"{VARIABLE}: expected {VARIABLES[VARIABLE]}, got {given!r}")
+        raise LabError(f"{VARIABLE}: expected the path of a pve-cluster 9 package (.deb) for Debian 13, got {given!r}")
     return Path(given).resolve()

@@ -5,11 +5,11 @@ from functools import partial
 import pytest
 
 from corosyncsim import simulate
+from devtools.replication.lease_sweeps import any_faults, within_the_lease
 from libcpg.replication import AsyncReplica
 from libcpg.replication.core import Core
 from libcpg.replication.leases.exchange import Leases
 from libcpg.replication.state.lock_table import LockTable
-from tests.simulation.applications.lease_sweeps import any_faults, within_the_lease
 from tests.support.series import series
 
 SEEDS = series(range(1, 31), 0, in_ci=5)

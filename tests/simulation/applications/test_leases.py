@@ -6,12 +6,12 @@ from itertools import combinations
 import pytest
 
 from corosyncsim.impairments import LossyPort
+from devtools.replication.holders import LEASE, STANDARD, Service, now
+from devtools.replication.lease_sweeps import DELAY, strike
 from libcmap import AsyncCmap
 from libcpg import AccessDenied
 from libcpg.replication import State, daemon_monitor
 from libcpg.replication.leases.exchange import Leases
-from tests.simulation.applications.holders import LEASE, STANDARD, Service, now
-from tests.simulation.applications.lease_sweeps import DELAY, strike
 
 pytestmark = pytest.mark.simulation
 extensive = pytest.mark.extensive

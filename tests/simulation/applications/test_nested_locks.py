@@ -9,10 +9,10 @@ from contextlib import AsyncExitStack
 
 import pytest
 
+from devtools.replication.holders import STANDARD
+from devtools.replication.lease_sweeps import DELAY
 from libcpg import CorosyncError
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary
-from tests.simulation.applications.holders import STANDARD
-from tests.simulation.applications.lease_sweeps import DELAY
 
 pytestmark = pytest.mark.simulation
 

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 
 from corosyncsim import simulate
+from devtools.replication.holders import STANDARD, Service
 from libcpg.replication.leases.exchange import Leases
 from libcpg.replication.upkeep.lost_keys import LostKeys
-from tests.simulation.applications.holders import STANDARD, Service
 
 pytestmark = pytest.mark.extensive
 

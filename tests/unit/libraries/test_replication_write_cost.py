@@ -4,9 +4,9 @@ from collections import Counter
 
 import pytest
 
+from devtools.replication.steps import Journal, formed, restart, states, submit
 from libcpg.replication import State
 from libcpg.replication.protocol.transfer import Sizes
-from tests.simulation.replication.steps import Journal, formed, restart, states, submit
 
 WRITES = 50
 QUIET = 0.02

@@ -10,8 +10,8 @@ IMPORT = re.compile(rb"^\s*(?:from|import) tests\b", re.MULTILINE)
 FROM_TEST_FILE = re.compile(rb"^\s*(?:from|import) tests[\w.]*(?:\.| import )test_\w+\b(?! import \*)", re.MULTILINE)
 """A star import repeats a file's tests with other fixtures, and is allowed."""
 FROM_FOLDER = re.compile(r"^\s*(?:from|import) tests(?:\.| import )([\w.]+)", re.MULTILINE)
-SHARED = ("support", "campaigns", "release.__main__", "release.ledger", "release.steps")
-"""What any folder of tests may import. Besides ``support``, these are tools that have tests of their own."""
+SHARED = ("support", "campaigns", "fuzz")
+"""What any folder of tests may import. Besides ``support``, these are the campaigns and the fuzzer."""
 
 
 def test_nothing_outside_the_tests_imports_them() -> None:
