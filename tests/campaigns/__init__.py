@@ -1,1 +1,1 @@
-"""Long runs on real daemons, one package each. ``plan`` and ``timeline`` hold the planned faults that several of them share."""
+"""The campaigns: tests that draw their case from a seed."""

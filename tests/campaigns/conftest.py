@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from corosynclab.node import PACKAGES
-from tests.campaigns.compare.build import Build
+from devtools.campaigns.compare.build import Build
 from tests.support.checkout import ROOT
 
 

@@ -6,8 +6,8 @@ from collections import Counter
 import pytest
 
 from corosynclab.node import PACKAGES
-from tests.campaigns.changes import sequences
-from tests.campaigns.changes.run import run
+from devtools.campaigns.changes import sequences
+from devtools.campaigns.changes.run import run
 
 STEPS = 10
 

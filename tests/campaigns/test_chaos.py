@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.campaigns.chaos.soak import Soak
-from tests.campaigns.chaos.trial import Plan, Trial
+from devtools.campaigns.chaos.soak import Soak
+from devtools.campaigns.chaos.trial import Plan, Trial
 
 RINGS = {"knet": (3, 2, "knet"), "udpu": (5, 0, "udpu"), "small": (2, 1, "udpu")}
 """The numbers of corosyncd and Corosync nodes, and the transport. CI runs the small ring."""

@@ -4,9 +4,9 @@ from functools import partial
 
 import pytest
 
-from tests.campaigns.compare import generator, single_faults, verdict
-from tests.campaigns.compare.build import Build
-from tests.campaigns.compare.campaign import decide, play_rings
+from devtools.campaigns.compare import generator, single_faults, verdict
+from devtools.campaigns.compare.build import Build
+from devtools.campaigns.compare.campaign import decide, play_rings
 
 SINGLE_FAULTS = {scenario.name: scenario for scenario in single_faults.scenarios()}
 IN_EVERY_RELEASE = (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.campaigns.diagnosis import incidents, scoring, views
+from devtools.campaigns.diagnosis import incidents, scoring, views
 
 
 @pytest.fixture(autouse=True)

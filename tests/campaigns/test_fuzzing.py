@@ -1,12 +1,12 @@
-"""No input makes a decoder violate the claims in ``tests.fuzz.target``."""
+"""No input makes a decoder violate the claims in ``tests.support.fuzz.target``."""
 
 import subprocess
 
 import pytest
 
-from tests.fuzz.run import Broken, run
-from tests.fuzz.targets import SHARES, TARGETS
 from tests.support.checkout import ROOT
+from tests.support.fuzz.run import Broken, run
+from tests.support.fuzz.targets import SHARES, TARGETS
 
 INPUTS_PER_MINUTE = 100_000
 """For all targets together. The count depends only on the options, so that a seed can be repeated."""
@@ -40,4 +40,4 @@ def test_mutated_inputs(seed, target, inputs, logs):
 @pytest.mark.campaign(seeds=1, minutes=1)
 def test_guided_inputs(seed, target, inputs, debian_python, tmp_path, logs):
     arguments = (target, inputs, 1 + seed % LARGEST_GUIDED_SEED, tmp_path, logs)
-    subprocess.run([debian_python, "-m", "tests.fuzz.guided", *map(str, arguments)], cwd=ROOT, check=True)
+    subprocess.run([debian_python, "-m", "tests.support.fuzz.guided", *map(str, arguments)], cwd=ROOT, check=True)

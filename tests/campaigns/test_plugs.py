@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.campaigns.plugs import trial
+from devtools.campaigns.plugs import trial
 
 
 @pytest.mark.campaign(seeds=1)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.campaigns.reconfigure import bounds, differential, edits
+from devtools.campaigns.reconfigure import bounds, differential, edits
 
 
 @pytest.mark.campaign(seeds=1)

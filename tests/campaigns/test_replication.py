@@ -7,6 +7,7 @@ import pytest
 from corosynclab import Lab
 from corosynclab.overrides import NO_REAL_TIME, SHORT_TOKEN
 from corosyncsim import simulate
+from devtools.campaigns.replication.chaos import Chaos
 from devtools.replication.bank import transfers
 from devtools.replication.budgets import Budgets
 from devtools.replication.deployments import Deployments
@@ -14,7 +15,6 @@ from devtools.replication.healthy import Healthy
 from devtools.replication.lease_sweeps import any_faults, within_the_lease
 from devtools.replication.simulation import DurableSimulation, Simulation
 from devtools.replication.updates import Updates
-from tests.campaigns.replication.chaos import Chaos
 
 SCENARIOS = {
     "faults": Simulation,

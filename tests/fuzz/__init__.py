@@ -1,1 +1,1 @@
-"""Fuzzing of all code that decodes external input."""
+"""Malformed input, with the quick runs of the fuzzer in ``tests.support.fuzz``."""

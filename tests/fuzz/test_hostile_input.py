@@ -8,10 +8,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.fuzz.recording import Recording
-from tests.fuzz.run import run, run_one
-from tests.fuzz.target import Finding, Target
-from tests.fuzz.targets import SHARES, TARGETS
+from tests.support.fuzz.recording import Recording
+from tests.support.fuzz.run import run, run_one
+from tests.support.fuzz.target import Finding, Target
+from tests.support.fuzz.targets import SHARES, TARGETS
 from tests.support.series import examples, series
 
 INPUTS = 50_000
@@ -73,6 +73,6 @@ def test_a_snapshot_is_independent_of_later_calls_and_of_its_copies() -> None:
 
 @pytest.mark.extensive
 def test_an_input_that_takes_too_long_is_a_finding(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("tests.fuzz.run.LONGEST_CPU_SECONDS", 0.0)
+    monkeypatch.setattr("tests.support.fuzz.run.LONGEST_CPU_SECONDS", 0.0)
     with pytest.raises(Finding, match="processor time"):
         run_one(target("ring"), target("ring").seeds[0])

@@ -14,13 +14,13 @@ import pytest
 
 from corosynclab import DEADLINE, Lab, wait_until
 from corosynclab.node import PACKAGES
+from devtools.campaigns.compare.build import Build
+from devtools.campaigns.compare.campaign import decide, play_rings
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from devtools.campaigns.compare.verdict import Tolerance
+from devtools.campaigns.plan import Fault, Kind
 from devtools.lab.shaping import DELAY_LINE, Cable, compile_program, shape
-from tests.campaigns.compare.build import Build
-from tests.campaigns.compare.campaign import decide, play_rings
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
-from tests.campaigns.compare.verdict import Tolerance
-from tests.campaigns.plan import Fault, Kind
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 

@@ -8,8 +8,8 @@ from random import Random
 
 import pytest
 
-from tests.campaigns.plugs.administrator import Administrator
-from tests.campaigns.plugs.site import PASSWORD_FILE, site
+from devtools.campaigns.plugs.administrator import Administrator
+from devtools.campaigns.plugs.site import PASSWORD_FILE, site
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1800)]
 

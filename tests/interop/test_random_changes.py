@@ -3,8 +3,8 @@
 import pytest
 
 from corosynclab.node import PACKAGES
-from tests.campaigns.changes import sequences
-from tests.campaigns.changes.run import run
+from devtools.campaigns.changes import sequences
+from devtools.campaigns.changes.run import run
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
 

@@ -9,9 +9,9 @@ from random import Random
 import pytest
 
 from corosynclab import Lab, wait_until
-from tests.campaigns.reconfigure import bounds, differential
-from tests.campaigns.reconfigure.edits import PERMANENT, Configuration
-from tests.campaigns.reconfigure.ring import started, write
+from devtools.campaigns.reconfigure import bounds, differential
+from devtools.campaigns.reconfigure.edits import PERMANENT, Configuration
+from devtools.campaigns.reconfigure.ring import started, write
 from tests.interop.labs import ring_id
 from tests.interop.pacemaker_cluster import DAEMONS, pacemaker_on
 from tests.support.series import series

@@ -9,11 +9,11 @@ import pytest
 from corosynclab import wait_until
 from corosynclab.node import PACKAGES
 from corosynclab.overload import CGROUPS, LOOPS, overloaded
-from tests.campaigns.compare import ring
-from tests.campaigns.compare.build import Build
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.scenario import Ring
-from tests.campaigns.compare.single_faults import scenarios
+from devtools.campaigns.compare import ring
+from devtools.campaigns.compare.build import Build
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.scenario import Ring
+from devtools.campaigns.compare.single_faults import scenarios
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(300)]
 

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tests.campaigns.chaos.leaks import Ledger
-from tests.campaigns.chaos.memory import Usage, allocated_bytes, measure, violations
+from devtools.campaigns.chaos.leaks import Ledger
+from devtools.campaigns.chaos.memory import Usage, allocated_bytes, measure, violations
 
 CHILD = """
 import sys

@@ -6,8 +6,8 @@ import pytest
 
 from corosyncd.totem.events import RingId
 from corosyncsim.record.group_views import Address, DeliveredMessage, Program, incarnations
-from tests.campaigns.chaos import known_upstream_bugs
-from tests.campaigns.chaos.checks import of_programs
+from devtools.campaigns.chaos import known_upstream_bugs
+from devtools.campaigns.chaos.checks import of_programs
 from tests.simulation.group_histories import QUIET, R1, HistoryBuilder
 
 ALL = (1, 2, 3, 4, 5, 6)

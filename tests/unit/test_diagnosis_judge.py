@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.campaigns.compare.scenario import Cluster, Network
-from tests.campaigns.diagnosis import incidents
-from tests.campaigns.diagnosis.causes import Cause, Mistake, Situation
-from tests.campaigns.diagnosis.judge import Judge, Verdict
-from tests.campaigns.diagnosis.stage import Observed, State
-from tests.campaigns.diagnosis.views import EXPLAIN, View
-from tests.campaigns.plan import Fault, Kind
+from devtools.campaigns.compare.scenario import Cluster, Network
+from devtools.campaigns.diagnosis import incidents
+from devtools.campaigns.diagnosis.causes import Cause, Mistake, Situation
+from devtools.campaigns.diagnosis.judge import Judge, Verdict
+from devtools.campaigns.diagnosis.stage import Observed, State
+from devtools.campaigns.diagnosis.views import EXPLAIN, View
+from devtools.campaigns.plan import Fault, Kind
 
 KILLED = (Fault(0, Kind.KILL_NODE, (3,), incidents.FOREVER),)
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from tests.campaigns.changes.world import Cluster, World
+from devtools.campaigns.changes.world import Cluster, World
 
 
 @pytest.mark.parametrize(

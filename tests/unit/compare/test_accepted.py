@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.campaigns.compare.accepted import ACCEPTED
-from tests.campaigns.compare.campaign import decide
-from tests.campaigns.compare.generator import draw
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.record import Event, NodeRecord, Record
-from tests.campaigns.compare.ring import Outcome
-from tests.campaigns.compare.scenario import Ring
-from tests.campaigns.compare.single_faults import scenarios
+from devtools.campaigns.compare.accepted import ACCEPTED
+from devtools.campaigns.compare.campaign import decide
+from devtools.campaigns.compare.generator import draw
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.record import Event, NodeRecord, Record
+from devtools.campaigns.compare.ring import Outcome
+from devtools.campaigns.compare.scenario import Ring
+from devtools.campaigns.compare.single_faults import scenarios
 
 SINGLE = {each.name: each for each in scenarios()}
 CRASH = {"scenario": draw(14), "excess": {Metric.QUORUM_LOSSES: 1}, "views": {2: "9 view 1 1 2; 11.8 view 0 2"}}

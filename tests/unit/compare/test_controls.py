@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.campaigns.compare.campaign import decide
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.ring import Outcome
-from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
-from tests.campaigns.compare.verdict import TOLERANCES, Control, Run, findings
-from tests.campaigns.plan import Fault, Kind
+from devtools.campaigns.compare.campaign import decide
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.ring import Outcome
+from devtools.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario
+from devtools.campaigns.compare.verdict import TOLERANCES, Control, Run, findings
+from devtools.campaigns.plan import Fault, Kind
 
 EVEN = dict.fromkeys(Metric, 10.0)
 CRASH = Fault(1, Kind.KILL_NODE, (2,), 1)

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.campaigns.compare.deliveries import violations
-from tests.campaigns.compare.host import dropped_after
-from tests.campaigns.compare.metrics import Metric, measure
-from tests.campaigns.compare.record import Event, NodeRecord, Record
-from tests.campaigns.compare.scenario import Cluster, Load, Network, Ring, Scenario
-from tests.campaigns.compare.verdict import Difference, Run, differences, excused, findings
-from tests.campaigns.plan import Fault, Kind
+from devtools.campaigns.compare.deliveries import violations
+from devtools.campaigns.compare.host import dropped_after
+from devtools.campaigns.compare.metrics import Metric, measure
+from devtools.campaigns.compare.record import Event, NodeRecord, Record
+from devtools.campaigns.compare.scenario import Cluster, Load, Network, Ring, Scenario
+from devtools.campaigns.compare.verdict import Difference, Run, differences, excused, findings
+from devtools.campaigns.plan import Fault, Kind
 
 RELOAD = Fault(1, Kind.RELOAD, (1,), 0)
 CUT = Fault(1, Kind.SPLIT, (3,), 15)
@@ -115,7 +115,7 @@ def test_an_engine_crash_costs_quorum_only_where_it_is_a_daemon_crash():
 
 @pytest.mark.parametrize(("started", "serves", "none", "recovery"), [(2, 4, 17, 16), (2, 19, 4, 3), (5, 19, 2, 1)])
 def test_the_start_of_a_daemon_is_left_out_up_to_a_limit(monkeypatch, started, serves, none, recovery):
-    monkeypatch.setattr("tests.campaigns.compare.metrics.START_SECONDS", 15)
+    monkeypatch.setattr("devtools.campaigns.compare.metrics.START_SECONDS", 15)
     nodes = node("1 view 0 1"), node("1 view 0 2"), node(f"1 lost; {serves} view 0 3")
     nodes[2].started = started
     restart = Fault(1, Kind.RESTART_NODE, (3,), 1)

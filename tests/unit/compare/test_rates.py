@@ -4,12 +4,12 @@ from itertools import cycle
 
 import pytest
 
-from tests.campaigns.compare.campaign import decide
-from tests.campaigns.compare.generator import draw
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.rates import Rates
-from tests.campaigns.compare.ring import Outcome
-from tests.campaigns.compare.scenario import Ring
+from devtools.campaigns.compare.campaign import decide
+from devtools.campaigns.compare.generator import draw
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.rates import Rates
+from devtools.campaigns.compare.ring import Outcome
+from devtools.campaigns.compare.scenario import Ring
 
 
 @pytest.mark.parametrize(("rates", "chance"), [(Rates(3, 1, 4), 17 / 70), (Rates(4, 0, 4), 1 / 70), (Rates(0, 0, 4), 1)])

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from corosynclab.faults import ActiveFault
-from tests.campaigns import timeline
-from tests.campaigns.compare import generator
-from tests.campaigns.plan import Fault, Kind
+from devtools.campaigns import timeline
+from devtools.campaigns.compare import generator
+from devtools.campaigns.plan import Fault, Kind
 
 COROSYNC_LEAVE_SECONDS = 0.25
 

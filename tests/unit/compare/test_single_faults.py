@@ -11,12 +11,12 @@ from corosyncsim.injection.injector import Injector
 from corosyncsim.plan import listing
 from corosyncsim.plan.faults import draw
 from corosyncsim.services.service_faults import with_services
-from tests.campaigns.compare.build import Build
-from tests.campaigns.compare.ring import UNENCRYPTED, settings
-from tests.campaigns.compare.scenario import INTERRUPTS, Ring
-from tests.campaigns.compare.single_faults import FAULTS, scenarios
-from tests.campaigns.compare.staging import wrong_list
-from tests.campaigns.plan import Kind
+from devtools.campaigns.compare.build import Build
+from devtools.campaigns.compare.ring import UNENCRYPTED, settings
+from devtools.campaigns.compare.scenario import INTERRUPTS, Ring
+from devtools.campaigns.compare.single_faults import FAULTS, scenarios
+from devtools.campaigns.compare.staging import wrong_list
+from devtools.campaigns.plan import Kind
 
 # Each table gives the enumerated fault that stages a kind.
 SIMULATOR = {

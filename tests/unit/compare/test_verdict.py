@@ -4,13 +4,13 @@ from itertools import pairwise
 
 import pytest
 
+from devtools.campaigns.compare import generator, ordeals
+from devtools.campaigns.compare.campaign import Result
+from devtools.campaigns.compare.metrics import Metric
+from devtools.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
+from devtools.campaigns.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
+from devtools.campaigns.plan import Fault, Kind
 from devtools.lab.shaping import Cable
-from tests.campaigns.compare import generator, ordeals
-from tests.campaigns.compare.campaign import Result
-from tests.campaigns.compare.metrics import Metric
-from tests.campaigns.compare.scenario import Cluster, Load, Network, Quorum, Ring, Scenario, Timers
-from tests.campaigns.compare.verdict import TOLERANCES, Difference, Run, differences, findings, is_decided, is_doubtful
-from tests.campaigns.plan import Fault, Kind
 
 EVEN = dict.fromkeys(Metric, 10.0)
 

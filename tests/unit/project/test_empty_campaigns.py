@@ -7,8 +7,8 @@ import pytest
 from corosyncsim.plan.faults import draw
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
+from devtools.campaigns.diagnosis.scoring import shortfall
 from devtools.simulator import __main__ as simulator
-from tests.campaigns.diagnosis.scoring import shortfall
 
 NAMED = {"name": "seed-1", "is_incident": True, "nameable": True, "missed": False, "followed": True, "steady": True}
 

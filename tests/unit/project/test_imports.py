@@ -10,8 +10,6 @@ IMPORT = re.compile(rb"^\s*(?:from|import) tests\b", re.MULTILINE)
 FROM_TEST_FILE = re.compile(rb"^\s*(?:from|import) tests[\w.]*(?:\.| import )test_\w+\b(?! import \*)", re.MULTILINE)
 """A star import repeats a file's tests with other fixtures, and is allowed."""
 FROM_FOLDER = re.compile(r"^\s*(?:from|import) tests(?:\.| import )([\w.]+)", re.MULTILINE)
-SHARED = ("support", "campaigns", "fuzz")
-"""What any folder of tests may import. Besides ``support``, these are the campaigns and the fuzzer."""
 
 
 def test_nothing_outside_the_tests_imports_them() -> None:
@@ -30,7 +28,7 @@ def test_a_folder_of_tests_imports_no_sibling_except_support() -> None:
         (path.relative_to(tests), name) for path in tests.glob("*/**/*.py") for name in FROM_FOLDER.findall(path.read_text())
     ]
     assert len(imports) > 100
-    assert [(path, name) for path, name in imports if not name.startswith((path.parts[0], *SHARED))] == []
+    assert [(path, name) for path, name in imports if not name.startswith((path.parts[0], "support"))] == []
 
 
 def test_the_data_folder_has_no_code() -> None:

@@ -1,0 +1,1 @@
+"""Fuzzing of all code that decodes external input."""
