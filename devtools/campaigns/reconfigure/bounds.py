@@ -13,10 +13,10 @@ from corosyncctl.cluster.in_force import quorum_contradiction
 from corosyncd.config import schema
 from corosyncd.config.kinds import RANGES, Dscp, Whole
 from corosyncd.config.knet_settings import COMPRESSION_LEVELS
+from corosyncd.config.load import HostFacts, load
 from corosynclab import Lab, wait_until
 from libcfg import Cfg
 from libcpg import Cpg, Deliver
-from tests.support.config_files import load_text
 
 BASE = {
     "totem": {"version": 2, "transport": "knet", "crypto_cipher": "aes256", "crypto_hash": "sha512", "key": "k" * 200},
@@ -61,7 +61,10 @@ def sections(values, addresses=("10.84.0.1", "10.84.0.2")):
 
 def accepted(values):
     with tempfile.TemporaryDirectory() as folder:
-        loaded = load_text(Path(folder), yaml.safe_dump(sections(values)))
+        path = Path(folder, "corosync.yaml")
+        path.write_text(yaml.safe_dump(sections(values)))
+        host = HostFacts(name=lambda: "node1", addresses=list, is_elsewhere=lambda _: False, state_directory=lambda: folder)
+        loaded = load(str(path), host=host)
     return not loaded.errors and not quorum_contradiction(loaded)
 
 
