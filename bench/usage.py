@@ -8,12 +8,9 @@ import time
 from collections.abc import Callable, Collection
 from pathlib import Path
 
-from corosyncd.daemon.system.process import runnable_cpu_time
-
 _TICKS = os.sysconf("SC_CLK_TCK")
 _UTIME = 11
 """Index of utime among the fields after the command name in /proc/pid/stat. stime, cutime and cstime follow."""
-_STATE_SAMPLES = 40
 
 
 def _ticks(pid: int, *, with_children: bool = False) -> int:
@@ -52,20 +49,6 @@ def processor_share(groups: Callable[[], Collection[Collection[int]]], seconds: 
     pairs = zip(before, after, strict=True)
     ticks = [sum(used - earlier.get(pid, 0) for pid, used in later.items()) for earlier, later in pairs]
     return [100 * each / _TICKS / lasted for each in ticks]
-
-
-def spinning(pids: Collection[int], seconds: float) -> list[int]:
-    """Return the processes that are running or waiting for a CPU for over 90 per cent of the next ``seconds``.
-
-    This samples their state. CPU time would miss a spin on a busy host, where schedstat can also count a sleep as waiting
-    (seen on Linux 6.18).
-    """
-    runnable = dict.fromkeys(pids, 0)
-    for _ in range(_STATE_SAMPLES):
-        time.sleep(seconds / _STATE_SAMPLES)
-        for pid in pids:
-            runnable[pid] += runnable_cpu_time(pid) is not None
-    return [pid for pid, samples in runnable.items() if samples > 0.9 * _STATE_SAMPLES]
 
 
 def proportional_set_size(pids: Collection[int]) -> int:

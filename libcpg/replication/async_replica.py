@@ -274,8 +274,10 @@ class AsyncReplica(Generic[M]):
         if disk is None:
             return
         try:
-            if self._core is not None and self._failure is None and (record := self._core._final_record()):
-                disk(record, _log_unsaved)
+            if self._core is not None and self._failure is None:
+                self._core._record_last_results()
+                if record := self._core._final_record():
+                    disk(record, _log_unsaved)
         except Exception as error:
             _log_unsaved(error)
         finally:
