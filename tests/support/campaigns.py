@@ -12,6 +12,7 @@ import argparse
 import fcntl
 import json
 import os
+import re
 import shlex
 import tempfile
 import zlib
@@ -65,7 +66,8 @@ def pytest_generate_tests(metafunc):
 
     def parameter(seed):
         case = _case_of(cases, seed) if cases else seed
-        return pytest.param(seed, id=f"{seed}-{case}" if cases else None, marks=pytest.mark.alone if needs_host(case) else ())
+        name = re.sub(r"[^\w.]+", "-", f"{seed}-{case}") if cases else None  # make passes the id through a shell.
+        return pytest.param(seed, id=name, marks=pytest.mark.alone if needs_host(case) else ())
 
     metafunc.parametrize("seed", [parameter(seed) for seed in (seeds[: len(cases)] if cases else seeds)])
 
