@@ -1,8 +1,8 @@
-"""The simulator's command line: ``run`` and ``campaign`` check many seeds, ``replay`` shows one seed or scenario, and ``search``
-looks for worlds in which the extensions do harm.
+"""The simulator's command line: ``run`` checks many seeds, ``replay`` shows one seed or scenario, and ``search`` looks for
+worlds in which the extensions do harm.
 
-Exit status: 0 if every property held in every run; 1 if a property was violated, a run could not be checked, a campaign missed
-a mechanism or a harm was confirmed; 2 for a usage error; 130 if interrupted.
+Exit status: 0 if every property held in every run; 1 if a property was violated, a run could not be checked or a harm was
+confirmed; 2 for a usage error; 130 if interrupted.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from corosyncsim.injection.link_faults import draw_with_links
 from corosyncsim.model.knet import LINKS_LIMIT
 from corosyncsim.plan.faults import DISTANCES, Plan, draw
 from corosyncsim.record.history import History
-from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import Report, execute
 from corosyncsim.services.service_faults import with_services
 from devtools.simulator import timeline
@@ -38,7 +37,7 @@ from devtools.simulator.scenarios.scenario import BadScenario, blocks
 from devtools.simulator.scenarios.scenario_runner import format_violations, perform
 from devtools.simulator.scenarios.shrink import shrink
 from devtools.simulator.search_command import search
-from devtools.simulator.summary import Spent, summary, unreached
+from devtools.simulator.summary import Spent, summary
 
 PROGRAM = "python -m devtools.simulator"
 SEEDS_LIMIT = 1_000_000
@@ -49,14 +48,9 @@ SCENARIO_LIMIT = 1_000_000
 SHRUNK_LIMIT = 3
 """Maximum number of failing seeds that one command shrinks."""
 CAMPAIGN = ("--level", "cluster", "--links", "1-2", "--encrypted", "--nodes", "2-5", "--minutes", "0.5", "--sick")
-"""The options with which ``run`` and ``replay`` reproduce the runs of the ``campaign`` command."""
-CAMPAIGN_SEEDS = (1, 1000)
+"""The options with which ``run`` and ``replay`` reproduce the clusters of tests/campaigns/test_simulator.py."""
 DIRECTED = {"broken-pairs": broken_pairs, "quarantine": sick_nodes}
 """The series of plans that ``--plans`` selects."""
-SEEDS_WITH_A_HOLD = 50
-"""This many of the quarantine's plans must quarantine a node. Fewer may be the replay of a failure."""
-PROGRESS_SEEDS = 50
-"""Number of seeds between a campaign's progress lines, which show where to resume."""
 EXIT_WRONG = 2
 EXIT_INTERRUPTED = 128 + 2
 EXIT_READER_GONE = 128 + 13
@@ -93,10 +87,9 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=PROGRAM, description="The real protocol core under simulated faults.")
     commands = parser.add_subparsers(dest="command", required=True)
     run = commands.add_parser("run", help="run seeds and check their properties")
-    campaign = commands.add_parser("campaign", help=f"run {' '.join(CAMPAIGN)}, and fail if any mechanism is never exercised")
     searching = commands.add_parser("search", help="find worlds in which the extensions do worse than Corosync, or miss a goal")
-    for command, usual in ((run, (1, 100)), (campaign, CAMPAIGN_SEEDS), (searching, (1, 100))):
-        command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=usual, metavar="FIRST-LAST")
+    for command in (run, searching):
+        command.add_argument("--seeds", type=_range(1, SEEDS_LIMIT), default=(1, 100), metavar="FIRST-LAST")
         command.add_argument("--jobs", type=_jobs, default=1, metavar="N", help="number of worker processes")
         command.add_argument("--no-shrink", action="store_true", help="do not shrink a failing seed to a short scenario")
     run.add_argument("--digest", action="store_true", help="trace every run and print a digest, to compare builds (slower)")
@@ -130,7 +123,6 @@ def _parser() -> argparse.ArgumentParser:
             default="ring",
             help="simulate the ring only (fast), or full nodes with executive, engines and clients",
         )
-    campaign.set_defaults(**{**vars(run.parse_args(CAMPAIGN)), "seeds": CAMPAIGN_SEEDS})
     return parser
 
 
@@ -200,15 +192,13 @@ def _run(options: argparse.Namespace) -> int:
     first, last = options.seeds
     began = perf_counter()
     runs: list[TaskResult[int, Report]] = []
-    interrupted, campaign = False, options.command == "campaign"
+    interrupted = False
     try:
         with _progress(last + 1 - first) as advance, closing(_run_seeds(options, range(first, last + 1))) as outcomes:
             for run in outcomes:
                 runs.append(run)
                 for line in _complaints(run):
                     print(line, flush=True)
-                if campaign and run.item % PROGRESS_SEEDS == 0:
-                    print(f"seeds {first}-{run.item} done", flush=True)
                 advance()
     except KeyboardInterrupt:
         interrupted = True
@@ -227,14 +217,7 @@ def _run(options: argparse.Namespace) -> int:
         print(f"NOT CHECKED: seed {', '.join(failed)}")
     if interrupted:
         return EXIT_INTERRUPTED
-    holds = options.plans == "quarantine" and len(reports) >= SEEDS_WITH_A_HOLD
-    missed = [each for each in unreached(reports) if campaign or (holds and each is Mechanism.QUARANTINE)]
-    if missed:
-        print(f"NOT REACHED: {', '.join(mechanism.value for mechanism in missed)}")
-    violated = [report.seed for report in reports if report.violations]
-    if campaign and violated:
-        print(f"to replay the first failure: {PROGRAM} replay {violated[0]} {' '.join(CAMPAIGN)}")
-    return 1 if failed or missed or violated else 0
+    return 1 if failed or any(report.violations for report in reports) else 0
 
 
 def _run_seeds(options: argparse.Namespace, seeds: range) -> Generator[TaskResult[int, Report], None, None]:

@@ -53,11 +53,6 @@ def summary(reports: Sequence[Report], spent: Spent, *, digest: bool = False) ->
     yield _verdict(reports)
 
 
-def unreached(reports: Sequence[Report]) -> list[Mechanism]:
-    """Return the mechanisms that no run has reached."""
-    return [mechanism for mechanism in Mechanism if not any(mechanism in report.mechanisms for report in reports)]
-
-
 def _digest(reports: Sequence[Report]) -> str:
     """Return a digest of all traces. It depends only on the seeds and options, so a change means different behaviour."""
     return sha256("".join(report.trace_digest for report in reports).encode()).hexdigest()

@@ -6,7 +6,7 @@ import pytest
 
 from corosyncsim.record.mechanisms import Mechanism
 from corosyncsim.run import execute
-from devtools.simulator.__main__ import CAMPAIGN, PROGRAM, SEEDS_WITH_A_HOLD, _parser, _plan
+from devtools.simulator.__main__ import CAMPAIGN, PROGRAM, _parser, _plan
 from devtools.simulator.plans.directed_plans import sick_nodes
 from devtools.simulator.sampled_run import execute_sampled
 from devtools.simulator.search.verdict import Comparison
@@ -14,13 +14,14 @@ from devtools.simulator.search.worlds import draw_world
 from tests.support.checkout import ROOT
 
 SEEDS_WITH_EVERY_MECHANISM = 150
+SEEDS_WITH_A_HOLD = 50
 WORLDS = range(1, 1001)
 """Those whose harms are listed. About one in fifty has a harm, so any other world would need a reader's judgement."""
 KNOWN_HARMS = dict(re.findall(r"^world (\d+): (.*)", (ROOT / "tests/data/trades.txt").read_text(), re.MULTILINE))
 
 
 def check_cluster(seed):
-    report, _ = execute(_plan(_parser().parse_args(["campaign"]), seed))
+    report, _ = execute(_plan(_parser().parse_args(["run", *CAMPAIGN]), seed))
     assert not report.violations, f"{report.violations[0]}\nTo shrink it: {PROGRAM} run --seeds {seed} {' '.join(CAMPAIGN)}"
     return report.mechanisms
 

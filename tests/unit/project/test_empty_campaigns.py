@@ -1,14 +1,8 @@
 """A campaign fails if its cases left one of its checks with nothing to judge."""
 
-from dataclasses import replace
-
 import pytest
 
-from corosyncsim.plan.faults import draw
-from corosyncsim.record.mechanisms import Mechanism
-from corosyncsim.run import execute
 from devtools.campaigns.diagnosis.scoring import shortfall
-from devtools.simulator import __main__ as simulator
 
 NAMED = {"name": "seed-1", "is_incident": True, "nameable": True, "missed": False, "followed": True, "steady": True}
 
@@ -27,11 +21,3 @@ NAMED = {"name": "seed-1", "is_incident": True, "nameable": True, "missed": Fals
 )
 def test_diagnosis(results, reason):
     assert shortfall(results) == reason
-
-
-@pytest.mark.parametrize(("seeds", "held", "status"), [("1-50", True, 0), ("1-50", False, 1), ("7", False, 0)])
-def test_quarantine(monkeypatch, seeds, held, status):
-    report, history = execute(draw(1, (2, 2), 0.0))
-    report = replace(report, mechanisms=frozenset([Mechanism.QUARANTINE] * held))
-    monkeypatch.setattr(simulator, "execute_sampled", lambda *_, **__: (report, history))
-    assert simulator.main(["run", "--plans", "quarantine", "--seeds", seeds]) == status
