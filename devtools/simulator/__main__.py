@@ -10,8 +10,8 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Callable, Generator, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing, suppress
 from math import inf
 from pathlib import Path
 from time import perf_counter
@@ -194,12 +194,11 @@ def _run(options: argparse.Namespace) -> int:
     runs: list[TaskResult[int, Report]] = []
     interrupted = False
     try:
-        with _progress(last + 1 - first) as advance, closing(_run_seeds(options, range(first, last + 1))) as outcomes:
+        with closing(_run_seeds(options, range(first, last + 1))) as outcomes:
             for run in outcomes:
                 runs.append(run)
                 for line in _complaints(run):
                     print(line, flush=True)
-                advance()
     except KeyboardInterrupt:
         interrupted = True
         print(f"interrupted after {len(runs)} of {last + 1 - first} seeds; resume with --seeds {first + len(runs)}-{last}")
@@ -247,29 +246,6 @@ def _print_shrunk(options: argparse.Namespace, reports: Sequence[Report]) -> Non
     bad = [report for report in reports if report.violations]
     for done in parallel_map(shrunk, bad[:SHRUNK_LIMIT], options.jobs):
         print(done.result or f"seed {done.item.seed} could not be shrunk: {done.failure}", flush=True)
-
-
-@contextmanager
-def _progress(seeds: int) -> Iterator[Callable[[], None]]:
-    """Yield a callback that advances a progress bar by one seed. The bar is shown only on a terminal.
-
-    It has no refresh thread, because worker processes are forked while it is displayed.
-    """
-    if not sys.stderr.isatty():
-        yield lambda: None
-        return
-    try:
-        from rich.console import Console
-        from rich.progress import Progress
-    except ImportError:
-        yield lambda: None
-        return
-    # Route standard output through the bar only if it is a terminal too, or a redirected file would miss the output.
-    screen = sys.stdout.isatty()
-    with Progress(console=Console(stderr=True), auto_refresh=False, redirect_stdout=screen) as bar:
-        task = bar.add_task("seeds", total=seeds)
-        bar.refresh()
-        yield lambda: bar.update(task, advance=1, refresh=True)
 
 
 def _mutant(plan: Plan, name: str | None) -> Mutant | None:
