@@ -44,7 +44,6 @@ class _Cluster:
 
     def __init__(self, cib: Element, monitor: Element, deadline: Deadline) -> None:
         self.cib, self.monitor, self.deadline = cib, monitor, deadline
-        self.lean_cib = forecast.without_idle_history(cib)
         self.view = pacemaker.parse(cib, monitor, dc="", idle=False, cache="")
         self.dependents = Dependents(self.view)
         self.roles = outages.wanted_roles(cib, monitor)
@@ -106,7 +105,7 @@ class _Cluster:
 
     def _with_placement(self, loss: NodeLoss) -> NodeLoss:
         """Add the roles that would run nowhere, and tell the tied ones from the others as ``relaxed_cib`` describes."""
-        homeless = forecast.nowhere_without(self.lean_cib, self.monitor, loss.name, self.roles, self.deadline)
+        homeless = forecast.nowhere_without(self.cib, self.monitor, loss.name, self.roles, self.deadline)
         if not homeless:
             return loss
         with_failures = relaxed_cib.without_choices(self.cib, self.monitor, loss.name)

@@ -303,14 +303,11 @@ def test_ordinary_resources_are_planned_but_not_simulated(predict, monkeypatch, 
     assert ["--run" in command for command in commands] == [True] * runs
 
 
-def test_the_scheduler_reads_one_record_for_each_resource_however_many_nodes_have_probed_it(predict, monkeypatch):
-    """Otherwise the verdict would take time in proportion to the square of the number of nodes."""
-    records, schedule = [], forecast._schedule
-
-    def counting(file, *arguments):
-        records.append(len(ElementTree.parse(file).findall("status//lrm_resource[@id='web']")))
-        return schedule(file, *arguments)
-
-    monkeypatch.setattr(forecast, "_schedule", counting)
-    assert not loss_of(predict(nodes="abc")).obstacles
-    assert records == [1, 1, 1]
+def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_since(predict):
+    """The controller keeps the lock of a node that returns in standby, and replaces the recorded stop with a probe."""
+    predict(primitive("web", target_role="Stopped"), nodes="abc", properties={"shutdown-lock": "true"}, attributes=STANDBY)
+    cib, deadline = pacemaker.read_cib(None), Deadline("test", 60)
+    cib.find(".//nvpair[@name='target-role']").set("value", "Started")
+    cib.find("status/node_state[@uname='b']//lrm_resource[@id='web']").set("shutdown-lock", "1")
+    losses = failover.losses(cib, forecast.status_of(cib, deadline), deadline)
+    assert [list(loss.stranded) for loss in losses] == [["web"], [], ["web"]]
