@@ -55,3 +55,16 @@ def test_the_result_of_a_lone_write_is_recorded_for_the_replay(world):
     world.machine = Changed
     restart(world)
     assert states(world) == [State.DIVERGED] * 3
+
+
+def test_the_last_result_is_recorded_if_the_final_snapshot_fails(tmp_path):
+    world = formed(1, directory=tmp_path, sizes=Sizes(), failure_timeout=3.0)
+    submit(world, 1, b"x")
+    world[1].state.snapshot = lambda: 1 / 0
+    world[1].core.close()
+    with pytest.raises(ZeroDivisionError):
+        world[1].core.save()
+    world[1].finish_write()
+    world.machine = Changed
+    restart(world, [1])
+    assert states(world) == [State.DIVERGED]
