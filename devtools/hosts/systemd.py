@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, Self, TypeVar
 
 from corosyncctl.commands.install import items
-from corosynclab import DEADLINE, Node, wait_until
+from corosynclab import DEADLINE, LabError, Node, wait_until
 from corosynclab.namespaces import Namespaces
 from corosynclab.node import COMMAND_POLL_SECONDS
 from corosynclab.waiting import execute
@@ -21,6 +21,7 @@ from corosynclab.waiting import execute
 T = TypeVar("T")
 
 PACKAGED_UNITS: Final = Path("/lib/systemd/system")
+SBD_PID_FILE: Final = Path("/run/sbd.pid")
 _FILES: Final = {
     "etc/nsswitch.conf": "hosts: files\n",
     "usr/bin/systemctl": '#!/bin/sh\nHOME=/run XDG_RUNTIME_DIR=/run exec /usr/libexec/systemctl --user "$@"\n',
@@ -106,6 +107,8 @@ class SystemdHost:
         return self.name
 
     def __enter__(self) -> Self:
+        if SBD_PID_FILE.exists():
+            raise LabError(f"this machine runs sbd ({SBD_PID_FILE}), which a panic of the lab's Pacemaker would make reset it")
         self._install()
         with contextlib.ExitStack() as stack:
             stack.push(self)

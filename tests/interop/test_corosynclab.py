@@ -8,7 +8,7 @@ from select import select
 
 import pytest
 
-from corosynclab import DEADLINE, Lab, wait_until
+from corosynclab import DEADLINE, Lab, LabError, wait_until
 from corosynclab.processes import remove_shared_files, shared_files_of
 from devtools.hosts.systemd import SystemdHost
 
@@ -80,3 +80,9 @@ def test_network_faults_overlap_and_revert_independently():
         with lab[2].faults.drop_large(500):
             expect_lost()
             expect_lost((1, 2), (3, 2), size=600)
+
+
+def test_no_host_boots_beside_an_sbd_that_its_pacemaker_could_kill(tmp_path, monkeypatch):
+    monkeypatch.setattr("devtools.hosts.systemd.SBD_PID_FILE", tmp_path)
+    with Lab(1, namespaces=True) as lab, pytest.raises(LabError, match="runs sbd"), SystemdHost(lab[1]):
+        pass
