@@ -58,6 +58,7 @@ def pytest_addoption(parser):
 
 def pytest_generate_tests(metafunc):
     marker = metafunc.definition.get_closest_marker("campaign")
+    assert marker is None or not marker.args, "campaign takes only keyword arguments, such as seeds=2"
     if marker is None or "seeds" not in marker.kwargs:
         return
     first = first_seed(corosyncd.VERSION)

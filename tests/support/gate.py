@@ -11,6 +11,10 @@ GATE = (
     "test_debian.py::test_daemon_and_libraries_are_compiled[bookworm]",
     "test_debian.py::test_everything_works_under_the_hardened_unit[bookworm]",
     "test_debian.py::test_the_portable_tool_accepts_an_encrypted_cluster_on_a_host_without_our_libraries[bookworm]",
+    "test_debian.py::test_an_upgrade_leaves_the_running_daemon_alone_and_a_restart_takes_the_new_one[bookworm]",
+    "test_debian.py::test_removal_brings_corosync_back[bookworm]",
+    "test_debian.py::test_a_purge_leaves_the_cluster_s_configuration_and_nothing_else[bookworm]",
+    "test_debian.py::test_upgrade_and_rollback_keep_the_daemon_its_configuration_and_its_state[bookworm]",
     "test_debian.py::test_compiled_modules_never_outlive_their_sources[bookworm]",
     # A migration, upgrade or rollback under PostgreSQL that misreads Pacemaker, or moves a primary twice.
     "test_database.py::test_each_pass_keeps_every_write_and_moves_the_primary_at_most_once[bookworm-moving]",
