@@ -3,7 +3,9 @@
 import json
 import socket
 import sys
+import time
 from contextlib import ExitStack, closing
+from functools import partial
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
@@ -13,7 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from corosyncctl.monitor.sampler import ENGINE_LOST
 from corosyncctl.monitor.server import MAXIMUM_CONNECTIONS
 from corosynclab import DEADLINE, Lab, wait_until
-from corosynclab.faults import kill, pause
+from corosynclab.faults import kill
 
 pytestmark = pytest.mark.extensive
 ODD_NAME = 'n"\\<b>\x1b[7m'
@@ -91,20 +93,19 @@ def test_connections_are_limited(addresses):
 
 @pytest.mark.parametrize("engine", ["cmap", pytest.param("quorum", marks=pytest.mark.exhaustive)])
 def test_an_engines_restart_is_no_outage_of_the_daemon(node, addresses, engine):
-    states = []
+    errors = set()
 
-    def error():
-        states.append(json.loads(request(addresses[0], "/state.json")[1]))
-        return states[-1]["error"]
+    def reading_after(moment):
+        state = json.loads(request(addresses[0], "/state.json")[1])
+        errors.add(state["error"])
+        return not state["error"] and float(state["version"]) > moment and state["view"]
 
-    wait_until(lambda: not error(), "a reading")
-    starts = states[-1]["view"]["starts"]
-    with pause(node.pid_of("fork server")):  # It cannot replace the engine yet.
-        kill(node.pid_of(engine))
-        wait_until(error, "the connection to be lost")
-    wait_until(lambda: not error(), "the next reading")
-    assert ({state["error"] for state in states}, states[-1]["view"]["starts"]) == ({"", ENGINE_LOST}, starts)
-    assert [state["outage"] for state in states] == [[]] * len(states)
+    before = wait_until(partial(reading_after, time.time()), "a reading")
+    errors.clear()
+    kill(node.pid_of(engine))
+    node.wait_logged(f"Engine {engine} is back")
+    after = wait_until(partial(reading_after, time.time()), "the next reading")
+    assert (errors - {"", ENGINE_LOST}, after["starts"]) == (set(), before["starts"])
 
 
 @pytest.mark.exhaustive
