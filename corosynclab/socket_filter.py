@@ -7,8 +7,10 @@ SO_ATTACH_FILTER). A process may do both to its own children.
 from __future__ import annotations
 
 import ctypes
+import errno
 import os
 import socket
+import stat
 import struct
 from collections.abc import Collection, Iterator
 from contextlib import closing
@@ -70,12 +72,17 @@ def _udp_sockets(pid: int) -> Iterator[socket.socket]:
             except FileNotFoundError:
                 continue  # The descriptor was closed after it was listed.
             descriptor = _LIBC.syscall(_PIDFD_GETFD, process, int(name), 0)
+            if descriptor < 0 and ctypes.get_errno() == errno.EBADF:
+                continue  # It was closed just now.
             if descriptor < 0:
                 reason = os.strerror(ctypes.get_errno())
                 raise LabError(
                     f"partitioning a node on loopback needs access to its sockets (pidfd_getfd: {reason}), "
                     "which some containers forbid; use network namespaces instead"
                 )
+            if not stat.S_ISSOCK(os.fstat(descriptor).st_mode):  # Its number has been reused.
+                os.close(descriptor)
+                continue
             sock = socket.socket(fileno=descriptor)
             if sock.family == socket.AF_INET and sock.type == socket.SOCK_DGRAM:
                 yield sock

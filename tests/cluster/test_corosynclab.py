@@ -14,7 +14,7 @@ import pytest
 
 import libcpg
 from coroipc.liveness import is_dead
-from corosynclab import DEADLINE, Lab, LabError
+from corosynclab import DEADLINE, Lab, LabError, socket_filter
 from corosynclab.overrides import SHORT_TOKEN
 from tests.support.series import series
 
@@ -180,3 +180,13 @@ def test_lab_without_input_runs_until_it_gets_a_signal():
         finally:
             process.terminate()
     assert process.returncode == 128 + signal.SIGTERM
+
+
+@pytest.mark.parametrize("reused", [False, True])
+def test_a_partition_skips_a_socket_that_the_daemon_has_just_closed(monkeypatch, reused):
+    with open(os.devnull) as file:
+        monkeypatch.setattr(socket_filter.os, "listdir", lambda _: [str(file.fileno() if reused else 1_000_000)])
+        monkeypatch.setattr(socket_filter.os, "readlink", lambda _: "socket:[1]")
+        count = socket_filter.drop_from(os.getpid(), [])
+    monkeypatch.undo()
+    assert count == 0
