@@ -257,15 +257,22 @@ def test_third_engine_crash_stops_the_node(local_cluster) -> None:
 
 @pytest.mark.extensive
 def test_a_peer_tells_a_fatal_exit_from_a_clean_stop(local_cluster) -> None:
-    lab = local_cluster(3)
+    """A third node could exclude the leaving one before the observer has read its leave message."""
+    lab = local_cluster(2)
+
+    def finding():
+        lab[2].wait_members({2})
+        status = lab[2].run(sys.executable, "-m", "corosyncctl", "status", "--json", check=False)
+        return next(each for each in json.loads(status.stdout)["diagnosis"] if each["nodes"] == [1])
+
     crash_three_times(lab[1], "quorum")
     assert lab[1].wait_end() == 15
-    lab[3].wait_members({2, 3})
-    assert lab[2].stop() == 0
-    lab[3].wait_members({3})
-    lab[3].wait_logged("Node 2 was shut down by sysadmin")
-    assert not lab[3].logged("Node 1 was shut down")
-    status = lab[3].run(sys.executable, "-m", "corosyncctl", "status", "--json", check=False)
-    found = {tuple(finding["nodes"]): finding for finding in json.loads(status.stdout)["diagnosis"]}
-    assert (found[1,]["id"], found[2,]["id"]) == ("daemon-down", "daemon-stopped")
-    assert "its daemon left the ring" in found[1,]["summary"]
+    found = finding()
+    assert (found["id"], "its daemon left the ring" in found["summary"]) == ("daemon-down", True)
+    assert not lab[2].logged("Node 1 was shut down")
+    lab[1].start()
+    for node in lab:
+        node.wait_members({1, 2})
+    assert lab[1].stop() == 0
+    lab[2].wait_logged("Node 1 was shut down by sysadmin")
+    assert finding()["id"] == "daemon-stopped"
