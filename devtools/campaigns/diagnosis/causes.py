@@ -78,7 +78,7 @@ _UNREADABLE: Final = Nature(Trace.MEMBERSHIP, "key-mismatch", "key|cipher", "con
 _DIFFERS: Final = Nature(Trace.COMPARISON, "config-differs", "configuration|file")
 NATURES: Final[dict[Kind | Mistake | Situation, Nature]] = {
     Kind.KILL_NODE: Nature(Trace.MEMBERSHIP, "daemon-crashed daemon-down", "crash|daemon is (still )?down|not running"),
-    Kind.RESTART_NODE: Nature(Trace.MEMBERSHIP, "daemon-stopped daemon-down", "daemon is (still )?down|not running"),
+    Kind.RESTART_NODE: Nature(Trace.MEMBERSHIP, "daemon-stopped daemon-down", "daemon is (still )?down|not running|was stopped"),
     Kind.PAUSE_NODE: Nature(Trace.MEMBERSHIP, "daemon-hung node-paused", "hung|pause"),
     Kind.UNPLUG: Nature(Trace.MEMBERSHIP, "no-carrier network-failed", "network|cable"),
     Kind.SPLIT: _FILTERED,
