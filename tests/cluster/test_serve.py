@@ -93,19 +93,27 @@ def test_connections_are_limited(addresses):
 
 @pytest.mark.parametrize("engine", ["cmap", pytest.param("quorum", marks=pytest.mark.exhaustive)])
 def test_an_engines_restart_is_no_outage_of_the_daemon(node, addresses, engine):
-    errors = set()
+    states = []
 
     def reading_after(moment):
         state = json.loads(request(addresses[0], "/state.json")[1])
-        errors.add(state["error"])
+        states.append(state)
         return not state["error"] and float(state["version"]) > moment and state["view"]
 
     before = wait_until(partial(reading_after, time.time()), "a reading")
-    errors.clear()
+    states.clear()
     kill(node.pid_of(engine))
     node.wait_logged(f"Engine {engine} is back")
     after = wait_until(partial(reading_after, time.time()), "the next reading")
-    assert (errors - {"", ENGINE_LOST}, after["starts"]) == (set(), before["starts"])
+    assert ({state["error"] for state in states} - {"", ENGINE_LOST}, after["starts"]) == (set(), before["starts"])
+    assert [state["outage"] for state in states] == [[]] * len(states)
+
+
+def test_a_lost_connection_to_a_running_daemon_is_blamed_on_an_engine(node):
+    """The page shows this reason too briefly for the test above to be sure of seeing it."""
+    program = "from coroipc.errors import LibraryError; from corosyncctl.monitor.sampler import Sampler"
+    reason = node.run(sys.executable, "-c", f"{program}; print(Sampler()._reason(LibraryError('closed')))").stdout
+    assert reason == f"{ENGINE_LOST}\n"
 
 
 @pytest.mark.exhaustive
