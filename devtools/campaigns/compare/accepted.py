@@ -66,12 +66,18 @@ def _fast_failover(run: Evidence) -> set[Metric]:
 
 
 def _quarantine(run: Evidence) -> set[Metric]:
-    """Accept the eviction of one quarantined node at the fault, and its one loss of quorum, where Corosync stalled instead."""
-    cluster, views, dropped = run.scenario.cluster, run.views(), run.dropped()
-    struck = {node for fault in run.scenario.faults if fault.kind in BLOCKS_RING for node in fault.nodes}
-    if len(dropped) != 1 or not dropped <= struck & run.record.quarantined or run.theirs[Metric.STALL] < cluster.eviction_seconds:
+    """Accept the eviction of one quarantined node at the fault, and its one loss of quorum, where Corosync stalled instead.
+
+    As in the metric, the removal of another node whose daemon has crashed is no eviction.
+    """
+    cluster, faults = run.scenario.cluster, run.scenario.faults
+    struck = {node for fault in faults if fault.kind in BLOCKS_RING for node in fault.nodes}
+    crashed = {node for fault in faults if fault.kind in CRASHES for node in fault.nodes} - struck
+    dropped = run.dropped() - crashed
+    is_single = len(dropped) == run.ours[Metric.EVICTIONS] == 1
+    if not is_single or not dropped <= struck & run.record.quarantined or run.theirs[Metric.STALL] < cluster.eviction_seconds:
         return set()
-    losers = {number for number, seen in views.items() if any(view[:1] != (1,) for view in seen)}
+    losers = {number for number, seen in run.views().items() if any(view[:1] != (1,) for view in seen)} - crashed
     return {Metric.EVICTIONS} | ({Metric.QUORUM_LOSSES} if losers == dropped and run.ours[Metric.QUORUM_LOSSES] == 1 else set())
 
 

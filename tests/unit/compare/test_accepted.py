@@ -22,6 +22,11 @@ PATH = {
     "views": {1: "9 view 1 1 3", 2: "9 view 0 2"},
     "quarantined": {1, 2, 3},
 }
+MTU_AND_CRASH = PATH | {
+    "scenario": draw(1429),  # Node 1 loses large packets, and node 5 crashes.
+    "views": {1: "58 view 0 1", 2: "58 view 1 2 3 4", 5: "54 lost"},
+    "quarantined": {1},
+}
 FLAPS = {"scenario": draw(1003), "excess": {Metric.STALL: 9, Metric.NO_QUORUM: 8}}
 LOSS = {"scenario": SINGLE["heavy-loss.three.1"], "excess": {Metric.STALL: 20}}
 OVERLAP = LOSS | {"excess": {Metric.TWO_QUORUMS: 5}, "views": {2: "9 view 1 2 3", 1: "14 view 0 1"}}
@@ -50,7 +55,13 @@ def test_the_manual_lists_the_same_differences():
 
 @pytest.mark.parametrize(
     ("case", "name"),
-    [(CRASH, "Fast failover"), (PATH, "The quarantine"), (OVERLAP, "Fast pings"), (RETURN, "A lossy node")],
+    [
+        (CRASH, "Fast failover"),
+        (PATH, "The quarantine"),
+        (MTU_AND_CRASH, "The quarantine"),
+        (OVERLAP, "Fast pings"),
+        (RETURN, "A lossy node"),
+    ],
 )
 def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     result = judge(tmp_path, case)
@@ -58,7 +69,7 @@ def test_an_accepted_difference_passes_and_is_named(tmp_path, case, name):
     assert sum(f"accepted: {name}" in line for line in result.excused) == len(case["excess"])
 
 
-@pytest.mark.parametrize("case", [CRASH, PATH, OVERLAP, RETURN])
+@pytest.mark.parametrize("case", [CRASH, PATH, MTU_AND_CRASH, OVERLAP, RETURN])
 def test_every_other_metric_still_fails(tmp_path, case):
     others = set(Metric) - {Metric.UNDUE_OVERLAP, Metric.OLD_QUORUM, Metric.THROUGHPUT, *case["excess"]}
     result = judge(tmp_path, case | {"excess": case["excess"] | dict.fromkeys(others, 9)})
@@ -77,6 +88,10 @@ UNACCEPTED = {
     "the node is not quarantined": PATH | {"quarantined": {3}},
     "Corosync keeps delivering": PATH | {"their stall": 1},
     "no path is broken": PATH | {"scenario": SINGLE["overload.three.2"]},
+    "a crash costs a healthy node too": MTU_AND_CRASH | {"views": {1: "58 view 0 1", 2: "58 view 1 2 3"}},
+    "a crash costs a healthy node instead": MTU_AND_CRASH | {"views": {2: "58 view 1 1 2 3"}, "quarantined": {1, 4}},
+    "a crash costs a healthy node its quorum": MTU_AND_CRASH | {"views": {2: "58 view 1 2 3 4", 3: "58 view 0 3"}},
+    "a node is evicted before its crash": MTU_AND_CRASH | {"excess": {Metric.EVICTIONS: 2}},
     "a port flaps": FLAPS,
     "a healthy node is the second quorum": OVERLAP | {"views": {2: "9 view 1 1 2", 3: "14 view 0 3"}},
     "two quorums outlast the timeouts": OVERLAP | {"excess": {Metric.TWO_QUORUMS: 9}},
