@@ -69,6 +69,7 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             case Stop(how=How.RESTART):
                 _check_name(number, node, sbd, verdict)
                 _check_start(node, sbd, node.dependents, verdict)
+                verdict.warnings += _reaction_faults(number, node, sbd, node.dependents)
 
 
 def failover_faults(number: int, node: Node, lost_node: str, *, needs_watchdog: bool) -> Iterator[str]:
@@ -192,15 +193,20 @@ def _check_name_at_start(nodes: Nodes, number: int, sbd: Sbd, cib: Dependents, v
 
 
 def _check_reaction(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
+    for fault in _reaction_faults(number, node, sbd, node.dependents):
+        verdict.refuse(fault)
+
+
+def _reaction_faults(number: int, node: Node, sbd: Sbd, cib: Dependents) -> Iterator[str]:
     """Pacemaker never cancels its wait for a watchdog. A node that rejoins meanwhile is not reset, and only hears of its fence.
 
     By default, Pacemaker then exits there and leaves the resources running, until the watchdog expires after all.
+    A start or restart only warns of that, since a refusal would prolong an outage.
     """
-    cib = node.dependents
     relies_on_watchdog = sbd.diskless and is_assumed_to_reset(_name_in_pacemaker(number, node, cib), cib)
     if relies_on_watchdog and (cib.cluster_property(REACTION) or "").lower() != "panic":
         name = cib.property_name(REACTION)
-        verdict.refuse(
+        yield (
             f"{name} is not panic, so a service can run twice after a short network outage. "
             f"Run crm_attribute --name {name} --update panic"
         )
@@ -211,6 +217,7 @@ def _check_joining(nodes: Nodes, number: int, starts_pacemaker: bool, verdict: V
     sbd, cib = node.dependents.sbd, _governing_cib(nodes, node)
     if sbd and starts_pacemaker:
         _check_name_at_start(nodes, number, sbd, cib, verdict)
+        verdict.warnings += _reaction_faults(number, node, sbd, cib)
     if sbd and starts_pacemaker and _lacks_disk(node, sbd, cib):
         verdict.refuse(
             f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced. Configure sbd there as on "

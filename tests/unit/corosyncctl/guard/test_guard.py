@@ -215,7 +215,10 @@ DISK = Sbd(diskless=False, timeout=15, msgwait=30)
 def test_diskless_sbd_needs_a_node_to_panic_when_it_hears_of_its_fence(properties, advised):
     nodes = cluster(sbd=Sbd(timeout=15), pacemaker=replace(ONLINE, properties=WATCHDOG | properties))
     expect(judge(nodes, [Continue()]), advised and f"--name {advised} --update panic")
-    expect(judge(nodes, [Start([1], [1]), Stop([1], How.RESTART)]), "")
+    for step in (Start([1], [1]), Stop([1], How.RESTART)):  # A refusal would prolong an outage.
+        verdict = judge(nodes, [step])
+        expect(verdict, "")
+        assert [f"--name {advised} --update panic" in each for each in verdict.warnings] == [True] * bool(advised)
 
 
 def test_sbd_with_a_disk_needs_no_panic():
