@@ -27,3 +27,13 @@ def needs(extra: str) -> Iterator[None]:
         yield
     except ModuleNotFoundError as error:
         sys.exit(f"the Python package {error.name} is not installed; {how_to_install(extra)}")
+
+
+@contextmanager
+def advises(extra: str) -> Iterator[None]:
+    """Like ``needs``, for a library, which must not exit: add the instructions to the exception."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        error.add_note(f"To install it, {how_to_install(extra)}.")
+        raise

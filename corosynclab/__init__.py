@@ -15,6 +15,8 @@ See docs/howto/testing.md for a guide.
 from importlib import import_module
 from typing import TYPE_CHECKING, Final
 
+from corosyncd.extras import advises
+
 if TYPE_CHECKING:
     from corosynclab.lab import Lab
     from corosynclab.node import Node
@@ -28,4 +30,5 @@ def __getattr__(name: str) -> object:
     """Import on first use, because pytest loads this package for its plugin even in projects that do not use it."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)
+    with advises("daemon"):
+        return getattr(import_module(f"{__name__}.{_MODULES[name]}"), name)

@@ -108,6 +108,13 @@ def test_every_command_works_or_says_what_to_install(wheel: Path) -> None:
     assert "pip install pyyaml rich shtab" in output
 
 
+@pytest.mark.parametrize(("name", "extra"), [("corosyncsim import simulate", "simulator"), ("corosynclab import Lab", "daemon")])
+def test_an_import_says_what_to_install(wheel: Path, name: str, extra: str) -> None:
+    done = subprocess.run([sys.executable, "-S", "-c", f"from {name}"], cwd=wheel, capture_output=True, text=True, check=False)
+    assert "ModuleNotFoundError" in done.stderr
+    assert f"pip install '.[{extra}]'" in done.stderr
+
+
 def test_pytest_starts_with_the_plugins(wheel: Path) -> None:
     assert run(wheel, *PROJECT["project"]["entry-points"]["pytest11"].values()) == ""
 
