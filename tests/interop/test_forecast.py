@@ -1,12 +1,16 @@
 """The forecasts of the distribution's crm_simulate, for ordinary and troubled clusters. No daemon runs."""
 
+import os
+import signal
 import subprocess
+import sys
 from xml.etree import ElementTree
 
 import pytest
 
 from corosyncctl.guard.pacemaker import lost
 from corosyncctl.host.forecast import forecast
+from corosynclab import wait_until
 
 pytestmark = pytest.mark.interop
 
@@ -79,3 +83,41 @@ def test_an_old_failure_no_longer_counts_once_its_node_has_restarted(running):
     count = '<instance_attributes id="f"><nvpair id="n" name="fail-count-web#start_0" value="INFINITY"/></instance_attributes>'
     ElementTree.SubElement(cib.find("status/node_state[@id='2']"), "transient_attributes").append(ElementTree.fromstring(count))
     assert [outcome(cib, restarted=nodes)[0] for nodes in ([], [2])] == [["web"], []]
+
+
+HELD_UP = """#!/bin/sh
+for option; do case $option in --save-graph=*) mkfifo "${option#*=}";; esac; done
+echo $$ >"$TMPDIR/pid"
+exec /usr/sbin/crm_simulate "$@"
+"""
+"""The real tool, which blocks after it has written its working copy."""
+ASKING = """import sys
+from xml.etree.ElementTree import fromstring
+from coroipc.library import Deadline
+from corosyncctl.host import forecast, pacemaker
+cib, deadline = fromstring(sys.argv[1]), Deadline("test", 600)
+forecast.nowhere_without(cib, forecast.status_of(cib, deadline), "a", [], deadline)
+"""
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_an_interrupted_command_leaves_no_copy_of_the_cib(running, tmp_path, number):
+    cib, home = ElementTree.tostring(running(WEB)), tmp_path / "home"
+    home.mkdir()
+    (home / "crm_simulate").write_text(HELD_UP)
+    (home / "crm_simulate").chmod(0o755)
+    variables = {"TMPDIR": str(home), "PATH": f"{home}:{os.environ['PATH']}"}
+
+    def copies():
+        return [path.parent for path in home.rglob("*") if path.name in ("cib.xml", "result.xml")]
+
+    with subprocess.Popen([sys.executable, "-c", ASKING, cib], env=os.environ | variables) as command:
+        try:
+            wait_until(lambda: len(copies()) == 2, "the working copy")
+            assert {folder.stat().st_mode & 0o777 for folder in copies()} == {0o700}
+            command.send_signal(number)
+            command.wait()
+            wait_until(lambda: not any(path.is_dir() for path in home.iterdir()), "the folder to be deleted")
+        finally:
+            command.kill()
+            os.kill(int((home / "pid").read_text()), signal.SIGKILL)
