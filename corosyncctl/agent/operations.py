@@ -8,8 +8,8 @@ from typing import Final
 
 from corosyncctl.agent.protocol import Message, Operation
 from corosyncctl.agent.state import State
-from corosyncctl.host import pacemaker_files
-from corosyncctl.host.stored_cib import StoredCib
+from corosyncctl.pacemaker import host_files
+from corosyncctl.pacemaker.stored_cib import StoredCib
 
 
 @dataclass(frozen=True)
@@ -180,7 +180,7 @@ DELETE_CIB: Final = Operation("cib-delete", DeleteCib, Done)
 class PacemakerKey(Message):
     """Pacemaker's key, with its owner and mode."""
 
-    key: pacemaker_files.Key
+    key: host_files.Key
 
 
 PACEMAKER_KEY: Final = Operation("pacemaker-key", Message, PacemakerKey, needs_lock=False)

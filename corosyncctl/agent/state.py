@@ -12,13 +12,13 @@ from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import NO_FILE, REJOIN, Outline, Unconfigured
 from corosyncctl.cluster.versions import restart_pending
-from corosyncctl.cluster.workload import Workload
 from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.config_files.edits import NODES, addresses_of, name_of, settings_of
 from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.guard.facts import Dependents, Node, Nodes
-from corosyncctl.host.pacemaker_files import PacemakerFiles
-from corosyncctl.host.stored_cib import StoredCib
+from corosyncctl.pacemaker.host_files import PacemakerFiles
+from corosyncctl.pacemaker.stored_cib import StoredCib
+from corosyncctl.pacemaker.workload import Workload
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config.knet import SECAUTH

@@ -17,7 +17,7 @@ from corosyncctl.agent.state import State, known_hosts
 from corosyncctl.change import pacemaker_files
 from corosyncctl.change.plan import ChangePlan
 from corosyncctl.config_files.edits import NODES, name_of
-from corosyncctl.host.stored_cib import FILE, StoredCib
+from corosyncctl.pacemaker.stored_cib import FILE, StoredCib
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 

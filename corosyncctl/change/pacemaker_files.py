@@ -9,7 +9,7 @@ from corosyncctl.agent import operations
 from corosyncctl.agent.protocol import HostFailure, Message
 from corosyncctl.agent.session import ClusterSession, Leaver
 from corosyncctl.agent.state import State, with_old_agent
-from corosyncctl.host.pacemaker_files import KEY_FILE, PacemakerFiles
+from corosyncctl.pacemaker.host_files import KEY_FILE, PacemakerFiles
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 

@@ -15,7 +15,7 @@ from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import EXAMPLE, REJOIN
 from corosyncctl.config_files.edits import NODES, addresses_of, name_of, settings_of
-from corosyncctl.host.pacemaker import manages_single_node
+from corosyncctl.pacemaker.stored_cib import manages_single_node
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable_lines
 

@@ -28,7 +28,7 @@ from corosyncctl.config_files.edits import NODES, QUORUM, TOTEM, addresses_of, c
 from corosyncctl.device.clients import Clients
 from corosyncctl.guard.verdict import Harm
 from corosyncctl.guard.vote_change import TWO_NODE
-from corosyncctl.host.pacemaker_files import KEY_FILE as PACEMAKER_KEY_FILE
+from corosyncctl.pacemaker.host_files import KEY_FILE as PACEMAKER_KEY_FILE
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack.removal import Removal
 from corosyncctl.tool import Failed, counted, listed, printable

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from corosyncctl.cluster.snapshot import SCHEMA, VOTING, ObservedLink, ObservedNode, Snapshot, retransmit_share
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.workload import alarm, service_lines, services_as_json
+from corosyncctl.commands.services import alarm, service_lines, services_as_json
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.model import findings
@@ -18,7 +18,7 @@ from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.tool import aligned
 
 if TYPE_CHECKING:
-    from corosyncctl.cluster.workload import Workload
+    from corosyncctl.pacemaker.workload import Workload
 
 Row = tuple[str, ...]
 RED: Final = "\x1b[31m{}\x1b[0m"

@@ -24,7 +24,7 @@ from corosyncctl.agent.state import State
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.snapshot import SCHEMA, ObservedLink, Snapshot
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.commands.workload import alarm, service_lines, services_as_json
+from corosyncctl.commands.services import alarm, service_lines, services_as_json
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.observe import PacemakerReading, quickly, read_pacemaker, with_voting

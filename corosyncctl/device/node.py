@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Final
 
 from corosyncctl.agent.protocol import Effect, Message
+from corosyncctl.cluster import init_system
 from corosyncctl.cluster.programs import NoReply, brief, run
 from corosyncctl.device import heuristic, operations, probe
 from corosyncctl.device.probe import SERVICE
-from corosyncctl.host import init_system
 from corosyncctl.tool import Failed, polling
 from corosyncd.environment import for_tools
 

@@ -22,7 +22,6 @@ from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
-from corosyncctl.cluster.workload import Workload
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.config_files.files import read_text
 from corosyncctl.diagnose import privacy
@@ -39,6 +38,7 @@ from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Log, Reader
 from corosyncctl.logs.system_log import SystemLog
+from corosyncctl.pacemaker.workload import Workload
 from corosyncctl.ssh import Ssh
 from corosyncctl.tool import Failed, printable
 from corosyncd.config import source

@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 from typing import Final
 
+from corosyncctl.cluster import init_system
 from corosyncctl.cluster.programs import NoReply
 from corosyncctl.guard.facts import Dlm
-from corosyncctl.host import init_system
 
 SERVICE: Final = "dlm"
 LOCKSPACES: Final = Path("/sys/kernel/dlm")

@@ -8,11 +8,10 @@ from contextlib import suppress
 from typing import Final
 
 from coroipc.library import Deadline
-from corosyncctl.cluster import units
+from corosyncctl.cluster import init_system, units
 from corosyncctl.cluster.programs import NoReply, output_of
 from corosyncctl.guard.facts import Sbd
 from corosyncctl.guard.sbd import seconds_of
-from corosyncctl.host import init_system
 from corosyncd import sbd_processes
 from corosyncd.sbd_settings import find_file, read_settings
 

@@ -18,10 +18,11 @@ from typing import Final
 
 from coroipc.errors import Busy, LibraryError, NotExist, TryAgain
 from coroipc.handshake import listener_of
-from corosyncctl.cluster import units
+from corosyncctl.cluster import init_system, units
 from corosyncctl.cluster.programs import NoReply, output_of, reply_of
 from corosyncctl.cluster.snapshot import time_limit
-from corosyncctl.host import dlm, init_system, pacemaker, sbd
+from corosyncctl.host import dlm, sbd
+from corosyncctl.pacemaker import tools
 from corosyncctl.tool import Failed, listed, polling
 from corosyncd import sbd_processes
 from corosyncd.environment import for_tools
@@ -29,7 +30,7 @@ from libcfg import Cfg, ShutdownFlag
 from libcmap import Cmap
 
 DAEMON: Final = "corosync"
-PACEMAKER: Final = pacemaker.SERVICE
+PACEMAKER: Final = tools.SERVICE
 EXIT_SECONDS: Final = 90.0
 SYSTEMD_DIRECTORY: Final = Path("/run/systemd/system")
 """It exists if the host was booted with systemd; see sd_booted(3)."""
@@ -68,7 +69,7 @@ def require_released() -> None:
     """Raise Failed while Pacemaker or a lockspace needs the daemon. Either can have started since the guard was asked."""
     if _is_named_instance():
         return
-    if pacemaker.is_running() or pacemaker.is_responding():
+    if tools.is_running() or tools.is_responding():
         raise Failed("Pacemaker is still running, so the daemon was left running; see crm_mon -1")
     if lockspaces := dlm.lockspaces():
         raise Failed(f"the DLM lockspace {listed(lockspaces)} is still in use, so the daemon was left running; unmount it")

@@ -10,15 +10,15 @@ from xml.etree import ElementTree
 from corosyncctl.agent.operations import Done
 from corosyncctl.agent.protocol import Message
 from corosyncctl.cluster.programs import PACEMAKER_CIB, brief, run
-from corosyncctl.host import stored_cib
-from corosyncctl.host.forecast import forecast
-from corosyncctl.host.pacemaker import TOOL_SECONDS, is_responding, is_running, read_cib
+from corosyncctl.pacemaker import stored_cib
+from corosyncctl.pacemaker.forecast import of_stop
+from corosyncctl.pacemaker.tools import TOOL_SECONDS, is_responding, is_running
 from corosyncctl.stack import node_cache, operations
 from corosyncctl.tool import Failed, printable
 
 
 def _forecast(_config: str, request: operations.Stopping) -> operations.Simulated:
-    return operations.Simulated(forecast(read_cib(), request.nodes, restarted=request.restarted))
+    return operations.Simulated(of_stop(request.nodes, request.restarted))
 
 
 def _tool(*command: str) -> None:

@@ -4,12 +4,13 @@ import os
 import signal
 import subprocess
 import sys
+from unittest.mock import patch
 from xml.etree import ElementTree
 
 import pytest
 
 from corosyncctl.guard.pacemaker import lost
-from corosyncctl.host.forecast import forecast
+from corosyncctl.pacemaker import forecast, tools
 from corosynclab import wait_until
 
 pytestmark = pytest.mark.interop
@@ -49,11 +50,12 @@ def running(tmp_path):
     return start
 
 
-def outcome(cib, **options):
-    result = forecast(cib, [1], **options)
+def outcome(cib, killed=False, **options):
+    with patch.object(tools, "read_cib", lambda: cib):
+        result = forecast.of_failure("a") if killed else forecast.of_stop([1], **options)
     assert not result.error
     assert any("a" in role.nodes for role in result.before)
-    return [role.label for role in lost(result.before, result.after)], result.blocked, result.left_running
+    return [role.label for role in lost(result.before, result.after)], [*result.blocked], [*result.left_running]
 
 
 @pytest.mark.parametrize("killed", [False, True])
@@ -94,9 +96,9 @@ exec /usr/sbin/crm_simulate "$@"
 ASKING = """import sys
 from xml.etree.ElementTree import fromstring
 from coroipc.library import Deadline
-from corosyncctl.host import forecast, pacemaker
+from corosyncctl.pacemaker import forecast
 cib, deadline = fromstring(sys.argv[1]), Deadline("test", 600)
-forecast.nowhere_without(cib, forecast.status_of(cib, deadline), "a", [], deadline)
+forecast.forecast(forecast.state_in(cib, deadline), deadline, [], "a")
 """
 
 

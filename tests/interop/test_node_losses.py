@@ -8,7 +8,9 @@ import pytest
 
 from coroipc.library import Deadline
 from corosyncctl.guard.facts import Role, Sbd
-from corosyncctl.host import failover, fencer, forecast, pacemaker, workload
+from corosyncctl.pacemaker import fencer, forecast, losses, reader, tools
+from corosyncctl.pacemaker.cib import set_attribute
+from corosyncctl.pacemaker.state import State
 from tests.interop.cib_parts import ban, clone, pairs, primitive, rule
 
 pytestmark = pytest.mark.interop
@@ -80,7 +82,7 @@ def predict(tmp_path, monkeypatch):
         cib = ElementTree.parse(file)
         for node, values in (attributes or {}).items():
             for name, value in values.items():
-                forecast.set_attribute(cib.find(f"status/node_state[@uname='{node}']"), name, value)
+                set_attribute(cib.find(f"status/node_state[@uname='{node}']"), name, value)
         for node in changes.get("failed", {}):
             for pair in cib.iterfind(f"status/node_state[@uname='{node}']//nvpair"):
                 pair.set("value", "INFINITY" if pair.get("name").startswith("fail-count-") else pair.get("value"))
@@ -96,13 +98,13 @@ def predict(tmp_path, monkeypatch):
         for _ in range(changes.get("transitions", 2)):
             run()
         cib = ElementTree.parse(file).getroot()
-        monitor = forecast.status_of(cib, Deadline("test", 60))
-        monkeypatch.setattr(pacemaker, "read_monitor", lambda _: monitor)
-        monkeypatch.setattr(pacemaker, "read_cib", lambda _: cib)
-        monkeypatch.setattr(pacemaker, "is_idle", lambda *_: False)
-        monkeypatch.setattr(workload, "EXAMINE_SECONDS", changes.get("seconds", 60))
+        monitor = forecast.state_in(cib, Deadline("test", 60)).monitor
+        monkeypatch.setattr(tools, "read_monitor", lambda _: monitor)
+        monkeypatch.setattr(tools, "read_cib", lambda _: cib)
+        monkeypatch.setattr(tools, "is_idle", lambda *_: False)
+        monkeypatch.setattr(reader, "EXAMINE_SECONDS", changes.get("seconds", 60))
         monkeypatch.setattr(fencer, "devices_for", lambda target, _: changes["fencer"].get(target, ()))
-        return workload.read()
+        return reader.read()
 
     return simulate
 
@@ -234,7 +236,9 @@ def test_a_stop_of_one_instance_leaves_the_others_on_its_node():
     graph = f"<graph><synapse><action_set>{stop}</action_set></synapse></graph>"
     monitor = ElementTree.fromstring('<result><resources><resource id="db:0"/></resources></result>')
     roles = [Role("db", False, ["a", "b", "b"]), Role("db", False, ["a", "b"])]
-    assert forecast._unplaced(ElementTree.fromstring(graph), monitor, "a", roles) == roles[1:]
+    state = State(ElementTree.Element("cib"), monitor)
+    state.roles = roles
+    assert [role.nodes for role in forecast._roles_after(state, ElementTree.fromstring(graph), "a")] == [["b"], []]
 
 
 @pytest.mark.extensive
@@ -276,10 +280,10 @@ def test_a_fence_that_the_facts_leave_open_is_unknown(predict, reason, options):
     ],
 )
 def test_a_watchdog_must_obey_the_rules_of_the_guard(predict, monkeypatch, reason, options):
-    monkeypatch.setattr(failover.sbd_processes, "inquisitor", lambda: 1)
-    monkeypatch.setattr(failover.sbd, "read", lambda _: options.get("sbd", Sbd(timeout=35, name="a")))
-    monkeypatch.setattr(failover, "Cmap", lambda timeout: nullcontext({"runtime.votequorum.this_node_id": 1}))
-    monkeypatch.setattr(failover, "voting_values", lambda _: options.get("keys", {}))
+    monkeypatch.setattr(losses.sbd_processes, "inquisitor", lambda: 1)
+    monkeypatch.setattr(losses.sbd, "read", lambda _: options.get("sbd", Sbd(timeout=35, name="a")))
+    monkeypatch.setattr(losses, "Cmap", lambda timeout: nullcontext({"runtime.votequorum.this_node_id": 1}))
+    monkeypatch.setattr(losses, "voting_values", lambda _: options.get("keys", {}))
     properties = WATCHDOG | {"stonith-watchdog-timeout": "90", "stonith-timeout": "90", "fence-reaction": "panic"}
     loss = loss_of(predict(devices=options.get("devices", ""), properties=properties | options.get("changes", {})))
     assert [reason in obstacle.reason for obstacle in loss.obstacles] == ([True] if reason else []), loss
@@ -306,8 +310,8 @@ def test_ordinary_resources_are_planned_but_not_simulated(predict, monkeypatch, 
 def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_since(predict):
     """The controller keeps the lock of a node that returns in standby, and replaces the recorded stop with a probe."""
     predict(primitive("web", target_role="Stopped"), nodes="abc", properties={"shutdown-lock": "true"}, attributes=STANDBY)
-    cib, deadline = pacemaker.read_cib(None), Deadline("test", 60)
+    cib, deadline = tools.read_cib(None), Deadline("test", 60)
     cib.find(".//nvpair[@name='target-role']").set("value", "Started")
     cib.find("status/node_state[@uname='b']//lrm_resource[@id='web']").set("shutdown-lock", "1")
-    losses = failover.losses(cib, forecast.status_of(cib, deadline), deadline)
-    assert [list(loss.stranded) for loss in losses] == [["web"], [], ["web"]]
+    found = losses.predict(forecast.state_in(cib, deadline), deadline)
+    assert [list(loss.stranded) for loss in found] == [["web"], [], ["web"]]

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from corosyncctl.host.controller import QUORUM_DELAY_SECONDS
+from corosyncctl.pacemaker.controller import QUORUM_DELAY_SECONDS
 from corosynclab import wait_until
 from devtools.hosts.systemd import write_files
 from devtools.stack.cluster import monitor

@@ -12,9 +12,9 @@ from shlex import quote
 from typing import Final
 
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
-from corosyncctl.cluster.workload import Failover, NodeLoss, Obstacle
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Observations
+from corosyncctl.pacemaker.workload import Failover, NodeLoss, Obstacle
 from corosyncctl.tool import listed, printable
 
 SHOWN_OBSTACLES: Final = 4

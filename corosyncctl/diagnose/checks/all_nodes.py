@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from corosyncctl.agent.codec import decode
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.failover import compare_boots
+from corosyncctl.diagnose.checks.readiness import compare_boots
 from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.model.findings import Severity
 from corosyncctl.ssh import Reply, Ssh, TargetHost

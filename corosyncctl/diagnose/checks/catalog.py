@@ -13,17 +13,17 @@ from corosyncctl.cluster.quarantine import UNSTABLE_FAULTS
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, retransmit_share
 from corosyncctl.cluster.verdict import verdict
 from corosyncctl.diagnose.analysis.links import UNDISCOVERED_MTU
-from corosyncctl.diagnose.checks.failover import boot, failover, fencing
 from corosyncctl.diagnose.checks.installation import file_format, fips, restart, selinux, version
 from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.quorum_device import device
+from corosyncctl.diagnose.checks.readiness import boot, failover, fencing
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
 from corosyncctl.diagnose.checks.stack import resources, sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
 from corosyncctl.diagnose.collect.retransmits import LOST_SHARE, WATCH_SECONDS, are_many
 from corosyncctl.diagnose.model.findings import IDS, Severity
-from corosyncctl.host.fencer import TEST_SECONDS
+from corosyncctl.pacemaker.fencer import TEST_SECONDS
 from corosyncctl.tool import listed, printable
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 

@@ -22,7 +22,6 @@ from corosyncctl.cluster import programs, versions
 from corosyncctl.cluster.confinement import Confinement, confinement
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.units import Dependent, restarting_dependents
-from corosyncctl.cluster.workload import NodeLoss, Workload
 from corosyncctl.diagnose.analysis import failover, logged
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_device, readiness, restart_policy, retransmits
@@ -34,6 +33,7 @@ from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.diagnose.model.observations import Network, Observations, Peer
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dependents
+from corosyncctl.pacemaker.workload import NodeLoss, Workload
 from corosyncctl.tool import printable
 from corosyncd import DEFAULT_TRANSPORT
 from corosyncd.config import source

@@ -31,7 +31,7 @@ from corosyncd import DEFAULT_STATE_DIRECTORY
 from libcmap import Cmap
 
 if TYPE_CHECKING:
-    from corosyncctl.cluster.workload import Workload
+    from corosyncctl.pacemaker.workload import Workload
 
 PROBED_NODES: Final = 4
 """``status`` probes the network for at most this many suspect nodes, and otherwise leaves that to ``explain``."""
@@ -85,14 +85,14 @@ class PacemakerReading(NamedTuple):
 def read_pacemaker(*, patient: bool) -> PacemakerReading:
     """Ask Pacemaker for its resources. If it does not run on this host, find out whether it should, and where it does."""
     if runs_pacemaker():
-        from corosyncctl.host import workload
+        from corosyncctl.pacemaker import reader
 
-        return PacemakerReading(workload.read(workload.PATIENT_SECONDS if patient else workload.ASK_SECONDS))
+        return PacemakerReading(reader.read(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS))
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
     is_stopped = may_have_resources = False
     if os.path.exists(PACEMAKER_CIB):
-        from corosyncctl.host import stored_cib
+        from corosyncctl.pacemaker import stored_cib
 
         is_stopped, may_have_resources = stored_cib.is_unserved(ASK_SECONDS), stored_cib.may_have_resources()
     elif os.path.isdir(os.path.dirname(PACEMAKER_CIB)):

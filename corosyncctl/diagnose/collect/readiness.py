@@ -7,14 +7,16 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import NamedTuple
-from xml.etree.ElementTree import Element
 
 from coroipc.library import Deadline
+from corosyncctl.cluster import init_system
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.programs import NoReply
 from corosyncctl.cluster.snapshot import Snapshot
-from corosyncctl.host import dlm, fence_devices, fencer, init_system, pacemaker, sbd, shutdown
-from corosyncctl.host.fence_devices import Device
+from corosyncctl.host import dlm, sbd, shutdown
+from corosyncctl.pacemaker import fence_devices, fencer, tools
+from corosyncctl.pacemaker.fence_devices import Device
+from corosyncctl.pacemaker.state import State
 from corosyncctl.tool import Failed
 
 
@@ -32,24 +34,22 @@ def fence_tests(snapshot: Snapshot | None) -> tuple[FenceTest, ...] | str:
     if snapshot is None or not runs_pacemaker():
         return ()
     try:
-        cib, monitor = pacemaker.read_cib(), pacemaker.read_monitor()
-        if cib is None or monitor is None:
+        if (state := tools.read_state()) is None:
             return "Pacemaker does not respond to this user"
-        return _fence_tests(cib, monitor, snapshot.node) if pacemaker.is_fencing_enabled(monitor) else ()
+        return _fence_tests(state, snapshot.node) if state.is_fencing_enabled else ()
     except Failed as failure:
         return str(failure)
 
 
-def _fence_tests(cib: Element, monitor: Element, own_id: int) -> tuple[FenceTest, ...]:
-    hosts = {node.get("name", ""): node for node in pacemaker.online_nodes(monitor) if not node.get("id_as_resource")}
-    here = next((name for name, node in hosts.items() if pacemaker.id_of(node) == own_id), None)
+def _fence_tests(state: State, own_id: int) -> tuple[FenceTest, ...]:
+    here = next((name for name in state.hosts if state.id_of(name) == own_id), None)
     if here is None:
         raise Failed("this node is not online in Pacemaker")
-    devices = [device for device in fence_devices.read(cib, monitor) if here in device.users]
-    peers, deadline = [name for name in hosts if name != here], Deadline(pacemaker.SERVICE, fencer.TEST_SECONDS)
+    devices = [device for device in fence_devices.read(state) if here in device.users]
+    peers, deadline = [name for name in state.hosts if name != here], Deadline(tools.SERVICE, fencer.TEST_SECONDS)
     targets: dict[str, list[str]] = {}
     for peer in peers:
-        levels = fence_devices.levels(cib, peer)
+        levels = fence_devices.levels(state, peer)
         for device in fence_devices.for_target(devices, peer, deadline):
             if not levels or any(device.name in level for level in levels):
                 targets.setdefault(device.name, []).append(peer)
@@ -73,10 +73,10 @@ def at_boot(*, has_device: bool) -> Mapping[str, bool] | None:
     if os.environ.get("COROSYNC_INSTANCE"):
         return {}
     with suppress(NoReply):
-        services = [shutdown.DAEMON, pacemaker.SERVICE]
+        services = [shutdown.DAEMON, tools.SERVICE]
         if has_device:
             services.append("corosync-qdevice")
-        if not init_system.is_masked(pacemaker.SERVICE):  # A node that only votes needs neither.
+        if not init_system.is_masked(tools.SERVICE):  # A node that only votes needs neither.
             services += [sbd.SERVICE, dlm.SERVICE]
         return {service: enabled for service in services if (enabled := init_system.is_enabled(service)) is not None}
     return None

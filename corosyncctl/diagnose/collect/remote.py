@@ -16,7 +16,6 @@ from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Outline, Unconfigured
-from corosyncctl.cluster.workload import Workload
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.collect.events import events_in, parse, report_skipped, supersedes
 from corosyncctl.diagnose.collect.files import daemon_errors
@@ -26,6 +25,7 @@ from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
 from corosyncctl.logs.hosts import fetch
 from corosyncctl.logs.reader import Log
+from corosyncctl.pacemaker.workload import Workload
 from corosyncctl.ssh import NOT_INSTALLED, Ssh, TargetHost
 from corosyncctl.tool import Failed
 

@@ -10,8 +10,8 @@ from typing import Any, Final
 from corosyncctl.agent.codec import decode, encode
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Unconfigured
-from corosyncctl.cluster.workload import Workload
 from corosyncctl.diagnose.model.observations import Files, Observations
+from corosyncctl.pacemaker.workload import Workload
 from corosyncctl.tool import printable
 
 FILE: Final = "survey.json"

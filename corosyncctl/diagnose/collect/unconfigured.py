@@ -9,7 +9,7 @@ from typing import Final
 from corosyncctl.cluster.unconfigured import EXAMPLE, NO_FILE, Outline, Unconfigured
 from corosyncctl.config_files.edits import settings_of
 from corosyncctl.config_files.files import read_text
-from corosyncctl.host.pacemaker import manages_single_node
+from corosyncctl.pacemaker.stored_cib import manages_single_node
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config import source

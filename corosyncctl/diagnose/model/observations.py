@@ -23,8 +23,8 @@ from corosyncctl.tool import Failed
 from corosyncd.log.boot_id import boot_id
 
 if TYPE_CHECKING:
-    from corosyncctl.cluster.workload import Workload
     from corosyncctl.logs.system_log import SystemLog
+    from corosyncctl.pacemaker.workload import Workload
     from corosyncd.config.problems import LoadedConfiguration
 
 RECENT: Final = timedelta(minutes=10)

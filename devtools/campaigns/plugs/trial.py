@@ -8,8 +8,8 @@ import time
 from itertools import takewhile
 from random import Random
 
-from corosyncctl.host.controller import QUORUM_DELAY_SECONDS
-from corosyncctl.host.workload import FAILED_FENCES
+from corosyncctl.pacemaker.controller import QUORUM_DELAY_SECONDS
+from corosyncctl.pacemaker.reader import FAILED_FENCES
 from corosynclab import faults
 from devtools.campaigns.plugs.administrator import Administrator
 from devtools.campaigns.plugs.site import site

@@ -20,8 +20,9 @@ from corosyncctl.commands import map as map_command
 from corosyncctl.config_files.file_keys import all_keys_of
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.guard.facts import Dependents, Sbd
-from corosyncctl.host import cloud, pacemaker_files, stored_cib
+from corosyncctl.host import cloud
 from corosyncctl.logs import system_log
+from corosyncctl.pacemaker import host_files, stored_cib
 from corosyncctl.ssh import TargetHost
 from tests.unit.corosyncctl.scripted_cluster import FILE, PATH, Cluster, scripted
 from tests.unit.corosyncctl.scripted_stack import Stacks
@@ -49,7 +50,7 @@ def no_default_key(monkeypatch):
 @pytest.fixture(autouse=True)
 def no_cib(monkeypatch):
     """Keep the commands from moving or deleting this machine's CIB, and Pacemaker's key."""
-    monkeypatch.setattr(pacemaker_files, "KEY_FILE", Path("/nonexistent/pacemaker/authkey"))
+    monkeypatch.setattr(host_files, "KEY_FILE", Path("/nonexistent/pacemaker/authkey"))
     monkeypatch.setattr(stored_cib, "FILE", Path("/nonexistent/cib/cib.xml"))
 
 

@@ -14,8 +14,9 @@ import corosyncctl
 import corosyncd
 from corosyncctl.agent.protocol import Message
 from corosyncctl.cluster import programs
-from corosyncctl.host import pacemaker, shutdown
+from corosyncctl.host import shutdown
 from corosyncctl.logs import system_log
+from corosyncctl.pacemaker import tools
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.stack import node, operations
 from corosyncd.environment import for_tools
@@ -60,7 +61,7 @@ def install(path, script):
 @pytest.mark.parametrize(
     ("program", "start"),
     [
-        ("cibadmin", pacemaker.read_cib),
+        ("cibadmin", tools.read_cib),
         ("systemctl", shutdown._stop_unit),
         ("systemctl", lambda: programs.reply_of(["systemctl"], 20)),
         ("crm_attribute", lambda: programs.run("crm_attribute")),

@@ -8,7 +8,7 @@ import pytest
 from corosyncctl.__main__ import main
 from corosyncctl.agent.codec import decode, encode
 from corosyncctl.commands import agent
-from corosyncctl.host import stored_cib
+from corosyncctl.pacemaker import stored_cib
 from corosyncd.config import source
 from tests.unit.corosyncctl.scripted_cluster import FILE, Cluster, file_of, scripted
 
@@ -71,7 +71,7 @@ def cluster(monkeypatch, tmp_path):
 
     made = scripted(monkeypatch, Hosts)
     monkeypatch.setattr("corosyncctl.commands.nodes.Removal", Mock())
-    monkeypatch.setattr(stored_cib.pacemaker, "is_running", lambda: False)
+    monkeypatch.setattr(stored_cib.tools, "is_running", lambda: False)
     return made
 
 

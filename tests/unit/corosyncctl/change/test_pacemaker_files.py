@@ -11,7 +11,7 @@ from corosyncctl.__main__ import main
 from corosyncctl.agent import client
 from corosyncctl.agent.codec import decode, encode
 from corosyncctl.commands import agent
-from corosyncctl.host import pacemaker_files
+from corosyncctl.pacemaker import host_files
 from tests.unit.corosyncctl.scripted_cluster import scripted
 from tests.unit.corosyncctl.scripted_stack import OLD, Stacks, take_down
 
@@ -40,7 +40,7 @@ def cluster(monkeypatch, tmp_path):
             return {node: self.key_of(node).read_text() for node in range(1, 5) if self.key_of(node).exists()}
 
         def enter(self, node):
-            monkeypatch.setattr(pacemaker_files, "KEY_FILE", self.key_of(node))
+            monkeypatch.setattr(host_files, "KEY_FILE", self.key_of(node))
             monkeypatch.chdir(tmp_path / str(node))
 
         def is_old(self, node):
@@ -49,7 +49,7 @@ def cluster(monkeypatch, tmp_path):
 
         def inspect(self, node, request):
             self.enter(node)
-            state = super().inspect(node, request) | {"pacemaker_files": encode(pacemaker_files.read())}
+            state = super().inspect(node, request) | {"pacemaker_files": encode(host_files.read())}
             state["has_pacemaker"] = False
             return {name: value for name, value in state.items() if name != "pacemaker_files" or not self.is_old(node)}
 
@@ -82,8 +82,8 @@ def cluster(monkeypatch, tmp_path):
         return made.ask(*arguments)
 
     monkeypatch.setattr(client.Agents, "ask", ask)
-    monkeypatch.setattr(pacemaker_files, "OTHER_FILES", ("booth/*", "sbd"))
-    monkeypatch.setattr(pacemaker_files, "_ENVIRONMENT_FILES", ("environment",))
+    monkeypatch.setattr(host_files, "OTHER_FILES", ("booth/*", "sbd"))
+    monkeypatch.setattr(host_files, "_ENVIRONMENT_FILES", ("environment",))
     return made
 
 
@@ -233,4 +233,4 @@ def test_a_named_instance_has_none_of_the_host_s_files(cluster, monkeypatch):
     cluster.store({1: "ours"})
     cluster.enter(1)
     monkeypatch.setenv("COROSYNC_INSTANCE", "other")
-    assert pacemaker_files.read() == pacemaker_files.PacemakerFiles()
+    assert host_files.read() == host_files.PacemakerFiles()

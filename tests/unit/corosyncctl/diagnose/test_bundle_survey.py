@@ -7,11 +7,11 @@ from dataclasses import fields, replace
 import pytest
 
 from corosyncctl.agent.state import State
-from corosyncctl.cluster.workload import Outage, Workload
 from corosyncctl.diagnose import bundle, privacy
 from corosyncctl.diagnose.collect import stored_survey
 from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.observations import Files, Observations
+from corosyncctl.pacemaker.workload import Outage, Workload
 from corosyncctl.ssh import TargetHost
 from tests.support.checkout import ROOT
 from tests.support.observations import case, ids, pings, view

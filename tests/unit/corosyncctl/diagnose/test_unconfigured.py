@@ -11,7 +11,7 @@ from corosyncctl.cluster.snapshot import ObservedLink
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect import unconfigured
 from corosyncctl.diagnose.collect.remote import with_states
-from corosyncctl.host import pacemaker
+from corosyncctl.pacemaker import stored_cib
 from corosyncctl.ssh import Ssh, TargetHost
 from corosyncctl.tool import Failed
 from corosyncd.config import source
@@ -124,8 +124,8 @@ def test_an_example_that_runs_resources_is_a_cluster_of_one(default_files, tmp_p
     default_files[1].write_text(EXAMPLE)
     sections = f"<nodes>{'<node/>' * nodes}</nodes><resources>{'<primitive/>' * resources}</resources>"
     (tmp_path / "cib.xml").write_text(f"<cib><configuration>{sections}</configuration></cib>")
-    monkeypatch.setattr(pacemaker, "PACEMAKER_CIB", str(tmp_path / "cib.xml"))
-    monkeypatch.setattr(pacemaker, "has_pacemaker_cluster", lambda: True)
+    monkeypatch.setattr(stored_cib, "FILE", tmp_path / "cib.xml")
+    monkeypatch.setattr(stored_cib, "has_pacemaker_cluster", lambda: True)
     monkeypatch.setattr(unconfigured, "is_packaged_example", lambda _: True)
     assert (unconfigured.this_host("", None) is None) == in_use
     with nullcontext() if in_use else pytest.raises(Failed, match="node add"):

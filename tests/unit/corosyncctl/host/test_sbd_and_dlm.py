@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from corosyncctl.cluster import units
+from corosyncctl.cluster import init_system, units
 from corosyncctl.guard.facts import Dlm, Sbd
-from corosyncctl.host import dlm, init_system, sbd
+from corosyncctl.host import dlm, sbd
 from corosyncd import sbd_processes, sbd_settings
 
 

@@ -15,9 +15,11 @@ from corosyncctl.agent.operations import Done, Inspect
 from corosyncctl.agent.protocol import Message
 from corosyncctl.change import inspection
 from corosyncctl.change.uploads import ADDED_MARK
-from corosyncctl.cluster import restart_record
+from corosyncctl.cluster import init_system, restart_record
 from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
-from corosyncctl.host import dlm, init_system, pacemaker, shutdown
+from corosyncctl.host import dlm, shutdown
+from corosyncctl.pacemaker.state import State as PacemakerState
+from corosyncctl.pacemaker.view import of as view_of
 from corosyncctl.stack import node
 from corosyncctl.stack.operations import Record, Services, Stage, Store
 from corosyncctl.tool import Failed
@@ -107,7 +109,8 @@ CIB = """<cib><configuration>
 <utilization><nvpair name="cpu" value="2"/></utilization></node></nodes></configuration>
 <status><node_state id="2"><transient_attributes><instance_attributes><nvpair name="standby" value="on"/></instance_attributes>
 </transient_attributes></node_state><node_state id="7"/><node_state id="remote1"/></status></cib>"""
-MONITOR = """<pacemaker-result><summary><cluster_options maintenance-mode="true"/></summary><nodes>
+MONITOR = """<pacemaker-result><summary><current_dc present="true" name="b"/>
+<cluster_options maintenance-mode="true"/></summary><nodes>
 <node name="a" id="1" online="true" pending="true" type="member" maintenance="false" resources_running="1"/>
 <node name="b" id="2" online="true" pending="false" type="member" maintenance="true" resources_running="2"/>
 <node name="c" id="3" online="false" unclean="true" type="member"/>
@@ -117,7 +120,7 @@ MONITOR = """<pacemaker-result><summary><cluster_options maintenance-mode="true"
 
 
 def test_pacemakers_status_is_parsed():
-    view = pacemaker.parse(ElementTree.fromstring(CIB), ElementTree.fromstring(MONITOR), "b", True, "2 b member\n9 x lost\n")
+    view = view_of(PacemakerState(ElementTree.fromstring(CIB), ElementTree.fromstring(MONITOR)), True, "2 b member\n9 x lost\n")
     nodes = {
         1: PacemakerNode("a", resources=1),
         2: PacemakerNode("b", True, False, True, 2, {"standby": "off"}, {"standby": "on"}),
@@ -164,7 +167,7 @@ def test_start_knows_the_other_units_that_stop_took_down(host, monkeypatch):
 @pytest.mark.parametrize("action", ["my_db_start_0", "my_db:1_monitor_10000", "my_db_migrate_to_0"])
 def test_a_failed_action_names_its_resource(action):
     monitor = ElementTree.fromstring(f'<result><failures><failure op_key="{action}" node="b"/></failures></result>')
-    (failure,) = pacemaker.parse(ElementTree.fromstring(CIB), monitor, "b", True, "").failures
+    (failure,) = PacemakerState(ElementTree.fromstring(CIB), monitor).failures
     assert (failure.resource, failure.node) == ("my_db", "b")
 
 

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.host import stored_cib
+from corosyncctl.pacemaker import stored_cib
 from corosyncctl.stack import operations, pacemaker
 from corosyncctl.tool import Failed
 

@@ -7,15 +7,15 @@ import pytest
 from corosyncctl.agent.state import State
 from corosyncctl.cluster import programs
 from corosyncctl.cluster.snapshot import Votes
-from corosyncctl.cluster.workload import Failover, NodeLoss, Obstacle, Outage, Workload
-from corosyncctl.commands.workload import service_lines, services_as_json
+from corosyncctl.commands.services import service_lines, services_as_json
 from corosyncctl.diagnose import bundle
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.failover import SHOWN_OBSTACLES, lines, losses
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.findings import exit_status
-from corosyncctl.host import stored_cib
+from corosyncctl.pacemaker import stored_cib
+from corosyncctl.pacemaker.workload import Failover, NodeLoss, Obstacle, Outage, Workload
 from corosyncctl.ssh import TargetHost
 from tests.support.observations import case, changed, ids, view
 from tests.unit.corosyncctl.diagnose.bundles import write_report

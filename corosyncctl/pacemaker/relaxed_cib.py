@@ -11,13 +11,15 @@ If it has one, but only once the recorded failures are gone too, a failure stand
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from copy import deepcopy
 from typing import Final
 from xml.etree.ElementTree import Element
 
 from corosyncctl.guard.facts import Failure
-from corosyncctl.host import forecast, outages, pacemaker
+from corosyncctl.pacemaker import outages
+from corosyncctl.pacemaker.cib import name_of, remove, set_attribute
+from corosyncctl.pacemaker.state import State
 
 DRBD_FENCE: Final = "drbd-fence-by-handler-"
 """The prefix of the constraint with which DRBD's crm-fence-peer.sh keeps an outdated replica from being promoted."""
@@ -29,42 +31,42 @@ _MASKED_RESULTS: Final = {"2": "invalid parameter", "5": "not installed"}
 """The exit statuses of a probe that ban a resource from the node, but that crm_mon does not list as failures."""
 
 
-def without_choices(cib: Element, monitor: Element, lost_node: str) -> Element:
+def without_choices(cluster: State, lost_node: str) -> Element:
     """Return a copy in which only the location constraints and the recorded failures restrict the resources."""
-    relaxed = deepcopy(cib)
-    _remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name") in _RESTRICTIONS)
-    _remove(relaxed, lambda element: element.tag == "rsc_location" and element.get("id", "").startswith(("cli-", DRBD_FENCE)))
-    _remove(relaxed, _is_anti_colocation)
-    tested = outages.tested_attributes(cib)
-    scores = {f"master-{role.resource}": _PROMOTION_SCORE for role in pacemaker.roles(monitor) if role.promoted}
+    relaxed = deepcopy(cluster.cib)
+    remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name") in _RESTRICTIONS)
+    remove(relaxed, lambda element: element.tag == "rsc_location" and element.get("id", "").startswith(("cli-", DRBD_FENCE)))
+    remove(relaxed, _is_anti_colocation)
+    tested = outages.tested_attributes(cluster.cib)
+    scores = {f"master-{role.resource}": _PROMOTION_SCORE for role in cluster.roles if role.promoted}
     wanted = _attributes_of(relaxed, lost_node) | scores
     for state in relaxed.iterfind("status/node_state"):
         own = _attributes_of(relaxed, state.get("uname", ""))
         for name, value in wanted.items():
             if not name.startswith(_FAILURE_PREFIXES) and not (name in tested and own.get(name) == "0"):
-                forecast.set_attribute(state, name, value)
+                set_attribute(state, name, value)
     return relaxed
 
 
-def without_failures(cib: Element, monitor: Element, lost_node: str) -> Element:
+def without_failures(cib: Element, cluster: State, lost_node: str) -> Element:
     """Return a copy in which every failure has been cleaned up, and every node is as healthy and connected as the lost one."""
     relaxed = deepcopy(cib)
-    _remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name", "").startswith(_FAILURE_PREFIXES))
-    failures, attributes = recorded_failures(cib, monitor), _attributes_of(relaxed, lost_node)
+    remove(relaxed, lambda element: element.tag == "nvpair" and element.get("name", "").startswith(_FAILURE_PREFIXES))
+    failures, attributes = recorded_failures(cluster), _attributes_of(relaxed, lost_node)
     for state in relaxed.iterfind("status/node_state"):
         _forget_history(state, {failure.resource for failure in failures if failure.node == state.get("uname")})
         for name in outages.tested_attributes(cib).intersection(attributes):
-            forecast.set_attribute(state, name, attributes[name])
+            set_attribute(state, name, attributes[name])
     return relaxed
 
 
-def recorded_failures(cib: Element, monitor: Element) -> list[Failure]:
+def recorded_failures(cluster: State) -> list[Failure]:
     """Return the failed actions, including the probes that Pacemaker masks (``pcmk_xe_mask_probe_failure``)."""
-    found = pacemaker.failures(monitor)
-    for state in cib.iterfind("status/node_state"):
+    found = list(cluster.failures)
+    for state in cluster.cib.iterfind("status/node_state"):
         node = state.get("uname", "")
         for history in state.iter("lrm_resource"):
-            name = pacemaker.name_of(history)
+            name = name_of(history)
             for probe in history.iterfind("lrm_rsc_op[@operation='monitor'][@interval='0']"):
                 result = _MASKED_RESULTS.get(probe.get("rc-code", ""))
                 if result and not any((failure.resource, failure.node) == (name, node) for failure in found):
@@ -84,9 +86,4 @@ def _is_anti_colocation(element: Element) -> bool:
 
 
 def _forget_history(state: Element, resources: Collection[str]) -> None:
-    _remove(state, lambda element: element.tag == "lrm_resource" and pacemaker.name_of(element) in resources)
-
-
-def _remove(root: Element, is_unwanted: Callable[[Element], bool]) -> None:
-    for parent in list(root.iter()):
-        parent[:] = [child for child in parent if not is_unwanted(child)]
+    remove(state, lambda element: element.tag == "lrm_resource" and name_of(element) in resources)

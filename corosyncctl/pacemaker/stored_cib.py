@@ -15,9 +15,11 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
 
+from corosyncctl.cluster import init_system
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.programs import PACEMAKER_CIB, NoReply, has_pacemaker_cluster
-from corosyncctl.host import init_system, pacemaker
+from corosyncctl.pacemaker import tools
+from corosyncctl.pacemaker.cib import properties
 from corosyncctl.tool import Failed
 
 FILE: Final = Path(PACEMAKER_CIB)
@@ -85,9 +87,29 @@ def is_unserved(seconds: float) -> bool:
     if not has_pacemaker_cluster() or runs_pacemaker() or not read().has_resources:
         return False
     try:
-        return init_system.is_left_stopped(pacemaker.SERVICE, seconds) and not runs_pacemaker()
+        return init_system.is_left_stopped(tools.SERVICE, seconds) and not runs_pacemaker()
     except NoReply:
         return False
+
+
+def stored_properties() -> dict[str, str] | None:
+    """Return the cluster properties in the CIB file; None if it cannot be read."""
+    cib = _parsed()
+    return None if cib is None else properties(cib)
+
+
+def manages_single_node() -> bool:
+    """Return whether the CIB file has resources and no second node, so that a cluster of one is intended."""
+    if (cib := _parsed()) is None:
+        return False
+    return cib.find("configuration/resources/*") is not None and len(cib.findall("configuration/nodes/node")) <= 1
+
+
+def _parsed() -> ElementTree.Element | None:
+    try:
+        return ElementTree.parse(FILE).getroot() if has_pacemaker_cluster() else None
+    except (OSError, ElementTree.ParseError):
+        return None
 
 
 def _read(folder: Path) -> StoredCib:
@@ -155,5 +177,5 @@ def _files_in(folder: Path) -> list[Path]:
 
 
 def _require_stopped() -> None:
-    if pacemaker.is_running():
+    if tools.is_running():
         raise Failed("Pacemaker is running, and would write its configuration again; stop it first: systemctl stop pacemaker")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import Any
 
-from corosyncctl.cluster.workload import Workload
 from corosyncctl.diagnose.analysis import failover, resources
 from corosyncctl.diagnose.model.observations import Observations
+from corosyncctl.pacemaker.workload import Workload
 
 
 def services_as_json(observed: Observations) -> dict[str, Any]:

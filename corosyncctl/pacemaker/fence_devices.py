@@ -14,9 +14,11 @@ from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
 
 from coroipc.library import Deadline
-from corosyncctl.cluster.workload import Obstacle
 from corosyncctl.guard.facts import Failure
-from corosyncctl.host import fencer, pacemaker
+from corosyncctl.pacemaker import fencer
+from corosyncctl.pacemaker.cib import name_of, pairs
+from corosyncctl.pacemaker.state import State, is_enabled
+from corosyncctl.pacemaker.workload import Obstacle
 from corosyncctl.tool import Failed, listed
 
 WATCHDOG: Final = "watchdog"
@@ -45,48 +47,47 @@ class Device(NamedTuple):
         return bool({*self.users} - {target, *(failure.node for failure in self.failed_starts)})
 
 
-def read(cib: Element, monitor: Element) -> list[Device]:
+def read(state: State) -> list[Device]:
     """Return the enabled fence devices, without the watchdog and kdump."""
     instances: dict[str, list[Element]] = {}
-    for resource in monitor.iterfind("resources//resource"):
-        is_enabled = resource.get("target_role", "").lower() != "stopped" and not pacemaker.is_removed(resource)
+    for resource in state.monitor.iterfind("resources//resource"):
         agent = resource.get("resource_agent", "")
-        if agent.startswith("stonith:") and agent != _KDUMP_AGENT and is_enabled:
-            instances.setdefault(pacemaker.name_of(resource), []).append(resource)
-    return [_device(cib, monitor, name, resources) for name, resources in instances.items() if name != WATCHDOG]
+        if agent.startswith("stonith:") and agent != _KDUMP_AGENT and is_enabled(resource):
+            instances.setdefault(name_of(resource), []).append(resource)
+    return [_device(state, name, resources) for name, resources in instances.items() if name != WATCHDOG]
 
 
-def _device(cib: Element, monitor: Element, name: str, instances: Sequence[Element]) -> Device:
+def _device(state: State, name: str, instances: Sequence[Element]) -> Device:
     agent = instances[0].get("resource_agent", "")
     working = (instance for instance in instances if instance.get("failed") != "true")
     started_on = {node.get("name", "") for instance in working for node in instance.iterfind("node")}
-    failures = (failure for failure in pacemaker.failures(monitor) if failure.resource == name and failure.node not in started_on)
+    failures = (failure for failure in state.failures if failure.resource == name and failure.node not in started_on)
     failed_starts = [failure for failure in failures if "_start_0 on " in failure.text]
     tried = {*started_on, *(failure.node for failure in failed_starts)}
-    holders = cib.iterfind("configuration/resources//*[@id]")
+    holders = state.cib.iterfind("configuration/resources//*[@id]")
     names = {holder.get("id", "") for holder in holders if any(part.get("id") == name for part in holder.iter("primitive"))}
-    users = [node for node in pacemaker.online_members(monitor) if node in tried or _is_allowed(cib, monitor, names, node)]
-    return Device(name, agent.removeprefix("stonith:"), _targets(cib, monitor, name, agent), users, started_on, failed_starts)
+    users = [node for node in state.online_members if node in tried or _is_allowed(state, names, node)]
+    return Device(name, agent.removeprefix("stonith:"), _targets(state, name, agent), users, started_on, failed_starts)
 
 
-def _targets(cib: Element, monitor: Element, name: str, agent: str) -> Collection[str] | None:
-    parameters = pacemaker.parameters(cib, name)
+def _targets(state: State, name: str, agent: str) -> Collection[str] | None:
+    parameters = pairs(state.primitives[name], "instance_attributes")
     hosts, ports, check = (parameters.get(f"pcmk_host_{key}", "").lower() for key in ("list", "map", "check"))
     if check == "static-list" or (not check and (hosts or ports)):
         return set(re.findall(r"[^\s,;:=]+", f"{hosts} {ports}"))  # build_port_aliases counts the ports as hosts too.
     if check == "none" or agent in _SBD_AGENTS:
-        return {node.get("name", "").lower() for node in monitor.iterfind("nodes/node")}
+        return {node.get("name", "").lower() for node in state.monitor.iterfind("nodes/node")}
     return None
 
 
-def _is_allowed(cib: Element, monitor: Element, names: Collection[str], node: str) -> bool:
+def _is_allowed(state: State, names: Collection[str], node: str) -> bool:
     """Return whether the location constraints allow a resource on a node. ``names`` are its own and those of its parents."""
-    bans = (ban for ban in monitor.iterfind("bans/ban") if ban.get("node") == node)
+    bans = (ban for ban in state.monitor.iterfind("bans/ban") if ban.get("node") == node)
     if any(ban.get("resource", "").partition(":")[0] in names for ban in bans):
         return False
-    if monitor.find("summary/cluster_options[@symmetric-cluster='false']") is None:
+    if state.is_symmetric:
         return True
-    for location in cib.iterfind("configuration/constraints/rsc_location"):
+    for location in state.cib.iterfind("configuration/constraints/rsc_location"):
         subjects = {location.get("rsc"), *(reference.get("id") for reference in location.iter("resource_ref"))}
         applies = not subjects.isdisjoint(names) or any(_matches(location.get("rsc-pattern"), name) for name in names)
         if applies and location.get("node", node) == node:
@@ -100,12 +101,12 @@ def _matches(pattern: str | None, name: str) -> bool:
     return False
 
 
-def levels(cib: Element, target: str) -> list[list[str]]:
+def levels(state: State, target: str) -> list[list[str]]:
     """Return the devices of each fencing level for a node. A level succeeds only if all of its devices do."""
-    configured = cib.findall("configuration/fencing-topology/fencing-level")
+    configured = state.cib.findall("configuration/fencing-topology/fencing-level")
     chosen = [level for level in configured if level.get("target", "").lower() == target.lower()]
     if not chosen:
-        nodes = (node for node in cib.iterfind("configuration/nodes/node") if node.get("uname") == target)
+        nodes = (node for node in state.cib.iterfind("configuration/nodes/node") if node.get("uname") == target)
         attributes = {(pair.get("name"), pair.get("value")) for node in nodes for pair in node.iter("nvpair")}
         chosen = [
             level
@@ -122,12 +123,12 @@ def for_target(devices: Sequence[Device], target: str, deadline: Deadline) -> li
     return [device for device in devices if device.name in confirmed or target.lower() in (device.targets or ())]
 
 
-def _suffice(cib: Element, devices: Sequence[Device], target: str, has_watchdog: bool) -> bool:
+def _suffice(state: State, devices: Sequence[Device], target: str, has_watchdog: bool) -> bool:
     """Return whether these devices for a node, and its watchdog, suffice for the other nodes to fence it."""
     usable = {device.name for device in devices if device.works_for(target)}
     if has_watchdog:
         usable.add(WATCHDOG)
-    return any(usable.issuperset(level) for level in levels(cib, target) or [[name] for name in usable])
+    return any(usable.issuperset(level) for level in levels(state, target) or [[name] for name in usable])
 
 
 def _is_doubtful(device: Device, devices: Sequence[Device], target: str) -> bool:
@@ -136,12 +137,12 @@ def _is_doubtful(device: Device, devices: Sequence[Device], target: str) -> bool
     return not ({*device.users} - troubled | {*device.started_on}) - {target}
 
 
-def obstacle(cib: Element, devices: Sequence[Device], target: str, deadline: Deadline, *, has_watchdog: bool) -> Obstacle | None:
+def obstacle(state: State, devices: Sequence[Device], target: str, deadline: Deadline, *, has_watchdog: bool) -> Obstacle | None:
     """Return why the other nodes cannot fence a node, or None if they can. Raises Failed if that is not known."""
     listing = [device for device in devices if target.lower() in (device.targets or ())]
-    own = listing if _suffice(cib, listing, target, has_watchdog) else for_target(devices, target, deadline)
-    if _suffice(cib, own, target, has_watchdog):
-        if not _suffice(cib, [device for device in own if not _is_doubtful(device, devices, target)], target, has_watchdog):
+    own = listing if _suffice(state, listing, target, has_watchdog) else for_target(devices, target, deadline)
+    if _suffice(state, own, target, has_watchdog):
+        if not _suffice(state, [device for device in own if not _is_doubtful(device, devices, target)], target, has_watchdog):
             raise Failed("a fence device has failed on a node that has not tried the others; run corosyncctl doctor --ssh")
         return None
     unlisted = [device for device in devices if device.targets is None]
@@ -160,7 +161,7 @@ def obstacle(cib: Element, devices: Sequence[Device], target: str, deadline: Dea
             f"{target} has no fence device, so its resources would not move",
             "Configure or enable a fence device for each node, and check the names in its pcmk_host_list.",
         )
-    if levels(cib, target):
+    if levels(state, target):
         return Obstacle(
             f"no fencing level of {target} has only devices that another node can use, so its resources would not move",
             "Correct the levels: cibadmin --query --scope fencing-topology",

@@ -13,12 +13,12 @@ from xml.etree.ElementTree import fromstring
 import pytest
 
 from corosyncctl.agent.codec import decode, encode
-from corosyncctl.cluster.workload import Outage, UncleanNode, Workload
 from corosyncctl.commands import status
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.resources import placement
 from corosyncctl.diagnose.model.findings import exit_status
-from corosyncctl.host import controller, pacemaker, workload
+from corosyncctl.pacemaker import controller, reader, state, tools
+from corosyncctl.pacemaker.workload import Outage, UncleanNode, Workload
 from tests.support.observations import case, pings, view
 
 MONITOR = """<result><summary><current_dc present="{dc}" name="n1" with_quorum="{quorum}"/><cluster_options {options}/></summary>
@@ -44,7 +44,7 @@ def clock(monkeypatch):
     clock = SimpleNamespace(start=time.time(), slept=0)
     clock.time = clock.monotonic = lambda: clock.start + clock.slept
     clock.sleep = lambda seconds: setattr(clock, "slept", clock.slept + seconds)
-    monkeypatch.setattr(workload, "time", clock)
+    monkeypatch.setattr(reader, "time", clock)
     monkeypatch.setattr(controller, "time", clock)
     return clock
 
@@ -54,14 +54,14 @@ def read(monkeypatch, tmp_path, clock):
     def read(*history, idle=False, until=inf, device=True, later=None, ring=0, **changes):
         (tmp_path / "ringid_1").touch()
         os.utime(tmp_path / "ringid_1", (ring, ring))
-        monkeypatch.setattr(workload, "Cmap", lambda timeout: nullcontext({"system.state_dir": tmp_path}))
+        monkeypatch.setattr(reader, "Cmap", lambda timeout: nullcontext({"system.state_dir": tmp_path}))
         values = {"dc": "true", "quorum": "true", "options": "", "unclean": "true", "history": "".join(history)} | changes
         monitors = iter(fromstring(MONITOR.format(**each)) for each in chain([values], repeat(values | (later or {}))))
-        monkeypatch.setattr(pacemaker, "read_monitor", lambda _: next(monitors))
-        monkeypatch.setattr(pacemaker, "read_cib", lambda _: fromstring(CIB.format('<primitive class="stonith"/>' * device)))
-        monkeypatch.setattr(pacemaker, "is_idle", lambda *_: idle and clock.slept < until)
+        monkeypatch.setattr(tools, "read_monitor", lambda _: next(monitors))
+        monkeypatch.setattr(tools, "read_cib", lambda _: fromstring(CIB.format('<primitive class="stonith"/>' * device)))
+        monkeypatch.setattr(tools, "is_idle", lambda *_: idle and clock.slept < until)
         with ThreadPoolExecutor(1) as pool:  # As in status --watch, where no signal can limit a call.
-            return pool.submit(workload.read).result()
+            return pool.submit(reader.read).result()
 
     return read
 
@@ -94,7 +94,7 @@ def test_failures_before_the_ring_last_changed_belong_to_an_earlier_incident(rea
 @pytest.mark.parametrize(("age", "delay", "blocked"), [(4, "0", False), (7, "0", True), (60, "1min", False), (67, "1min", True)])
 def test_a_controller_that_delays_its_first_attempt_has_not_given_up(read, clock, monkeypatch, age, delay, blocked):
     clock.start = 1799150400 + age
-    monkeypatch.setattr(pacemaker, "properties", lambda _: {"transition-delay": delay})
+    monkeypatch.setattr(state, "properties", lambda _: {"transition-delay": delay})
     assert read(ring=1799150400, idle=True).is_blocked == blocked
     assert read(FAILED, ring=1799150400, idle=True).is_blocked
 
@@ -137,7 +137,7 @@ def test_a_hung_tool_is_given_up_and_killed(tmp_path, monkeypatch):
     (tmp_path / "crm_mon").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     began = time.monotonic()
-    assert workload.read(1) == Workload(unknown="Pacemaker did not reply within 1 s")
+    assert reader.read(1) == Workload(unknown="Pacemaker did not reply within 1 s")
     assert time.monotonic() - began < 30
     assert not os.path.exists(f"/proc/{(tmp_path / 'pid').read_text().strip()}")
 
@@ -150,9 +150,9 @@ def test_the_further_questions_share_one_deadline_and_end_as_unknown(tmp_path, m
         (tmp_path / name).write_text(f"#!/bin/sh\n{script}\n")
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-    monkeypatch.setattr(workload, "_ring_formed", lambda _: 0)
-    monkeypatch.setattr(workload, "EXAMINE_SECONDS", 1)
-    assert workload.read(600) == Workload(unknown="Pacemaker did not reply within 1 s")
+    monkeypatch.setattr(reader, "_ring_formed", lambda _: 0)
+    monkeypatch.setattr(reader, "EXAMINE_SECONDS", 1)
+    assert reader.read(600) == Workload(unknown="Pacemaker did not reply within 1 s")
 
 
 @pytest.mark.parametrize("found", [BLOCKED, Workload(outages=[Outage("db", faults=["n3 is offline"])])])

@@ -4,7 +4,8 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from corosyncctl.host import pacemaker
+from corosyncctl.pacemaker import view
+from corosyncctl.pacemaker.state import State
 
 NODE = '<nodes><node name="a" id="1" online="true" type="member"/></nodes>'
 BUNDLE = """<nodes><node name="db-0" id="db-0" online="true" type="remote" id_as_resource="db-podman-0"/></nodes>
@@ -14,7 +15,7 @@ BUNDLE = """<nodes><node name="db-0" id="db-0" online="true" type="remote" id_as
 
 def parsed(status="", configuration="", states=""):
     cib = fromstring(f"<cib><configuration>{configuration}</configuration><status>{states}</status></cib>")
-    return pacemaker.parse(cib, fromstring(f"<result>{status}</result>"), "a", True, "")
+    return view.of(State(cib, fromstring(f"<result>{status}</result>")), True, "")
 
 
 @pytest.mark.parametrize(
@@ -40,9 +41,9 @@ def test_a_role_that_the_administrator_has_turned_off_is_not_expected(target, ro
 
 
 def test_a_bundles_replica_is_traced_to_its_host_and_its_role():
-    view = parsed(f'{BUNDLE}<failures><failure op_key="db-podman-0_start_0" node="a"/></failures>')
-    assert view.failures[0].resource == view.roles[0].resource
-    assert view.guests == {"db-0": "a"}
+    seen = parsed(f'{BUNDLE}<failures><failure op_key="db-podman-0_start_0" node="a"/></failures>')
+    assert seen.failures[0].resource == seen.roles[0].resource
+    assert seen.guests == {"db-0": "a"}
 
 
 @pytest.mark.parametrize(

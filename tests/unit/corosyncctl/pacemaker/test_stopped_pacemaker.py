@@ -2,8 +2,9 @@
 
 import pytest
 
+from corosyncctl.cluster import init_system
 from corosyncctl.cluster.programs import NoReply
-from corosyncctl.host import init_system, stored_cib
+from corosyncctl.pacemaker import stored_cib
 
 STOPPED = "ActiveState=inactive\nLoadState=loaded\nJob=\n"
 CIB = "<cib><configuration><resources>{}</resources></configuration></cib>"

@@ -6,7 +6,7 @@ import sys
 from typing import Final
 
 from corosyncctl.cluster.programs import run
-from corosyncctl.host.pacemaker import xml_of
+from corosyncctl.pacemaker.tools import xml_of
 from corosyncctl.tool import Failed
 
 TEST_SECONDS: Final = 20

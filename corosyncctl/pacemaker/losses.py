@@ -15,10 +15,14 @@ from xml.etree.ElementTree import Element
 from coroipc.errors import CorosyncError
 from coroipc.library import Deadline
 from corosyncctl.cluster.prediction import keys_from, voting_values
-from corosyncctl.cluster.workload import NodeLoss, Obstacle
 from corosyncctl.guard import sbd as sbd_rules
 from corosyncctl.guard.facts import Dependents, Node, Role
-from corosyncctl.host import fence_devices, forecast, outages, pacemaker, relaxed_cib, sbd
+from corosyncctl.host import sbd
+from corosyncctl.pacemaker import fence_devices, outages, relaxed_cib, view
+from corosyncctl.pacemaker.cib import name_of, state_of
+from corosyncctl.pacemaker.forecast import forecast
+from corosyncctl.pacemaker.state import State
+from corosyncctl.pacemaker.workload import NodeLoss, Obstacle
 from corosyncctl.tool import Failed, listed
 from corosyncd import sbd_processes
 from libcmap import Cmap
@@ -31,23 +35,22 @@ _MAINTENANCE: Final = Obstacle(
 )
 
 
-def losses(cib: Element, monitor: Element, deadline: Deadline) -> list[NodeLoss]:
+def predict(state: State, deadline: Deadline) -> list[NodeLoss]:
     """Predict the loss of each online cluster or remote node. The partition must have no unclean node. Raises Failed."""
-    cluster = _Cluster(cib, monitor, deadline)
-    hosts = [node for node in pacemaker.online_nodes(monitor) if not node.get("id_as_resource")]
+    cluster = _Cluster(state, deadline)
     with ThreadPoolExecutor(PARALLEL_NODES) as pool:
-        return list(pool.map(cluster.loss_of, hosts))
+        return list(pool.map(cluster.loss_of, state.hosts))
 
 
 class _Cluster:
     """One reading of Pacemaker's state."""
 
-    def __init__(self, cib: Element, monitor: Element, deadline: Deadline) -> None:
-        self.cib, self.monitor, self.deadline = cib, monitor, deadline
-        self.view = pacemaker.parse(cib, monitor, dc="", idle=False, cache="")
+    def __init__(self, state: State, deadline: Deadline) -> None:
+        self.state, self.cib, self.monitor, self.deadline = state, state.cib, state.monitor, deadline
+        self.view = view.of(state, idle=False, cache="")
         self.dependents = Dependents(self.view)
-        self.roles = outages.wanted_roles(cib, monitor)
-        self.devices = fence_devices.read(cib, monitor)
+        self.roles = state.wanted_roles
+        self.devices = fence_devices.read(state)
         self.has_watchdog = self.view.properties.get("have-watchdog") == "true"
         self.own_sbd = self._own_sbd()
 
@@ -65,9 +68,8 @@ class _Cluster:
         dependents = replace(self.dependents, sbd=sbd.read(self.deadline))
         return number, Node(self.view.nodes[number].name, True, None, keys, dependents)
 
-    def loss_of(self, node: Element) -> NodeLoss:
-        name = node.get("name", "")
-        loss = NodeLoss(name, pacemaker.id_of(node))
+    def loss_of(self, name: str) -> NodeLoss:
+        loss = NodeLoss(name, self.state.id_of(name))
         if not self.roles:  # Pacemaker fences no node while it has nothing to manage.
             return loss
         if self.view.maintenance:
@@ -76,7 +78,7 @@ class _Cluster:
             loss = replace(loss, obstacles=list(self._fence_obstacles(name)))
         except Failed as failure:
             loss = replace(loss, unknown=str(failure))
-        if pacemaker.is_fencing_enabled(self.monitor) and not pacemaker.has_fence_device(self.cib):
+        if self.state.is_fencing_enabled and not self.state.has_fence_device:
             return loss  # The scheduler would start nothing.
         try:
             return self._with_placement(loss)
@@ -84,15 +86,15 @@ class _Cluster:
             return replace(loss, unknown=str(failure))
 
     def _fence_obstacles(self, name: str) -> Iterator[Obstacle]:
-        if not {*pacemaker.online_members(self.monitor)} - {name}:  # No resource has a place either, which says more.
+        if not {*self.state.online_members} - {name}:  # No resource has a place either, which says more.
             return
         needs_watchdog = False
-        if pacemaker.is_fencing_enabled(self.monitor):
+        if self.state.is_fencing_enabled:
             has_watchdog = self.has_watchdog and sbd_rules.is_assumed_to_reset(name, self.dependents)
-            if found := fence_devices.obstacle(self.cib, self.devices, name, self.deadline, has_watchdog=has_watchdog):
+            if found := fence_devices.obstacle(self.state, self.devices, name, self.deadline, has_watchdog=has_watchdog):
                 yield found
             elif has_watchdog:
-                needs_watchdog = bool(fence_devices.obstacle(self.cib, self.devices, name, self.deadline, has_watchdog=False))
+                needs_watchdog = bool(fence_devices.obstacle(self.state, self.devices, name, self.deadline, has_watchdog=False))
         else:
             setting = self.dependents.property_name("stonith-enabled")
             yield Obstacle(
@@ -105,11 +107,11 @@ class _Cluster:
 
     def _with_placement(self, loss: NodeLoss) -> NodeLoss:
         """Add the roles that would run nowhere, and tell the tied ones from the others as ``relaxed_cib`` describes."""
-        homeless = forecast.nowhere_without(self.cib, self.monitor, loss.name, self.roles, self.deadline)
+        homeless = forecast(self.state, self.deadline, self.roles, loss.name).without_node(self.roles)
         if not homeless:
             return loss
-        with_failures = relaxed_cib.without_choices(self.cib, self.monitor, loss.name)
-        tied = self._nowhere_in(relaxed_cib.without_failures(with_failures, self.monitor, loss.name), loss.name, homeless)
+        with_failures = relaxed_cib.without_choices(self.state, loss.name)
+        tied = self._nowhere_in(relaxed_cib.without_failures(with_failures, self.state, loss.name), loss.name, homeless)
         # A role that is stopped, and stays so in any case, waits for a disabled resource or a ticket.
         loss = replace(loss, tied=[role.label for role in tied if role.nodes])
         if not (stranded := [role for role in homeless if role not in tied]):
@@ -121,18 +123,20 @@ class _Cluster:
         return replace(loss, obstacles=[*loss.obstacles, *found], stranded=[role.label for role in stranded])
 
     def _nowhere_in(self, cib: Element, name: str, roles: Sequence[Role]) -> list[Role]:
-        return forecast.nowhere_without(cib, self.monitor, name, roles, self.deadline, returning=self._offline())
+        for node in self._offline():
+            state_of(cib, node).attrib.update(in_ccm="true", crmd="online", join="member", expected="member")
+        return forecast(State(cib, self.monitor), self.deadline, roles, name).without_node(roles)
 
     def _offline(self) -> list[str]:
         members = self.monitor.iterfind("nodes/node[@type='member']")
-        return [name for node in members if (name := node.get("name", "")) not in pacemaker.online_members(self.monitor)]
+        return [name for node in members if (name := node.get("name", "")) not in self.state.online_members]
 
     def _failure(self, name: str, roles: Sequence[Role]) -> Obstacle:
         devices = {device.name for device in self.devices}
-        recorded = relaxed_cib.recorded_failures(self.cib, self.monitor)
+        recorded = relaxed_cib.recorded_failures(self.state)
         failures = [failure for failure in recorded if failure.node != name and failure.resource not in devices]
         failures = [failure for failure in failures if any(role.resource == failure.resource for role in roles)] or failures
-        facts = [*(failure.text for failure in failures), *outages.bad_attributes(self.cib), *outages.bad_health(self.monitor)]
+        facts = [*(failure.text for failure in failures), *outages.bad_attributes(self.cib), *outages.bad_health(self.state)]
         remedy = "Repair the cause: crm_mon -1 --failcounts --show-node-attributes"
         if failures:
             remedy = f"Repair the cause of the failure, then run: crm_resource --cleanup --resource {quote(failures[0].resource)}"
@@ -148,7 +152,7 @@ class _Cluster:
         """Yield each fact that keeps resources off the other nodes, with its remedy."""
         for name in self._offline():
             yield f"Pacemaker is not running on {name}", f"Unless {name} only votes, run: corosyncctl start {quote(name)}"
-        for node in pacemaker.online_nodes(self.monitor):
+        for node in self.state.online.values():
             name = node.get("name", "")
             if name != lost_node and node.get("standby") == "true":
                 yield f"{name} is in standby", f"To end the standby, run: crm_standby --node {quote(name)} --delete"
@@ -167,7 +171,7 @@ class _Cluster:
             if (constraint := location.get("id", "")).startswith(relaxed_cib.DRBD_FENCE):
                 remedy = f"If drbdadm status shows every replica UpToDate, delete the constraint {constraint}."
                 yield f"DRBD has fenced a replica of {location.get('rsc')}", remedy
-        unmanaged = set(map(pacemaker.name_of, self.monitor.iterfind("resources//resource[@managed='false']")))
+        unmanaged = set(map(name_of, self.monitor.iterfind("resources//resource[@managed='false']")))
         if names := [role.resource for role in roles if role.resource in unmanaged]:
             yield f"Pacemaker does not manage {listed(names)}", "When the work is done, remove is-managed=false or maintenance."
         if any(role.promoted for role in roles):

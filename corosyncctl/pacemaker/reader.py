@@ -1,0 +1,170 @@
+"""Reads what Pacemaker runs where, whether it is stuck on a fence, and what it would do about the loss of a node."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+from xml.etree.ElementTree import Element
+
+from coroipc.errors import CorosyncError
+from coroipc.library import Deadline
+from corosyncctl.cluster.credentials import cut
+from corosyncctl.cluster.node_list import setting
+from corosyncctl.pacemaker import controller, losses, outages, tools
+from corosyncctl.pacemaker.cib import last_action, state_of
+from corosyncctl.pacemaker.forecast import state_in
+from corosyncctl.pacemaker.state import State
+from corosyncctl.pacemaker.workload import Failover, UncleanNode, Workload
+from corosyncctl.tool import Failed, listed
+from corosyncd import DEFAULT_STATE_DIRECTORY
+from libcmap import Cmap
+
+ASK_SECONDS: Final = 2.0
+"""How long ``status`` waits for Pacemaker's first reply."""
+PATIENT_SECONDS: Final = 5.0
+"""How long the other commands wait."""
+EXAMINE_SECONDS: Final = 8.0
+"""The time for all further questions together.
+
+It must exceed the controller's QUORUM_DELAY_SECONDS.
+"""
+FAILED_FENCES: Final = 2
+"""The number of failed attempts from which a fence counts as blocked, even though Pacemaker is still retrying."""
+_CONTROLLERS: Final = ("pacemaker-controld", "crmd")
+
+
+def read(seconds: float = PATIENT_SECONDS) -> Workload:
+    """Ask this node's Pacemaker, which must be running. This takes at most ``seconds`` plus EXAMINE_SECONDS."""
+    deadline, state = Deadline(tools.SERVICE, seconds), None
+    try:
+        if (monitor := tools.read_monitor(seconds)) is None:
+            raise Failed("crm_mon failed: Pacemaker is starting or stopping, or this user may not ask it")
+        if monitor.find("summary/current_dc[@present='true']") is None:  # Until then, every unseen node is shown as unclean.
+            raise Failed("Pacemaker is electing its designated controller")
+        seconds, deadline = EXAMINE_SECONDS, Deadline(tools.SERVICE, EXAMINE_SECONDS)
+        if (cib := tools.read_cib(seconds / 2)) is None:  # It makes up to two attempts.
+            raise Failed("cibadmin failed")
+        state = State(cib, monitor)
+        found = _examined(state, deadline)
+    except Failed as failure:
+        found = Workload(unknown=str(failure))
+    # A tool that was killed looks like one that has failed, or like a busy controller.
+    too_late = f"Pacemaker did not reply within {seconds:g} s"
+    if not deadline.left():
+        return Workload(unknown=too_late)
+    if state is None or found.unknown:
+        return found
+    outlook = _failover(state, deadline)  # It comes last, so that a slow forecast hides no present outage.
+    return replace(found, failover=outlook if deadline.left() else replace(outlook, losses=(), unknown=too_late))
+
+
+def _failover(state: State, deadline: Deadline) -> Failover:
+    outlook = Failover(ignores_quorum=state.ignores_quorum)
+    try:
+        _require_settled(state)
+        state = state_in(state.cib, deadline)
+        _require_settled(state)
+        return replace(outlook, losses=losses.predict(state, deadline))
+    except Failed as failure:
+        return replace(outlook, unknown=str(failure))
+
+
+def _require_settled(state: State) -> None:
+    if state.unclean:
+        raise Failed(f"Pacemaker has yet to fence {listed(state.unclean)}")
+    if not state.may_act:
+        raise Failed("Pacemaker has no quorum")
+
+
+def _examined(state: State, deadline: Deadline) -> Workload:
+    lost, roles = state.unclean, state.roles
+    running = {role.label: nodes for role in roles if (nodes := [node for node in role.nodes if node not in lost])}
+    held = {name: [role.label for role in roles if name in role.nodes and role.label not in running] for name in lost}
+    active = {*running, *(label for labels in held.values() for label in labels)}
+    stopped = []
+    for name, nodes in state.placement.items():  # This includes the disabled ones, which may be unmanaged and run.
+        if name not in active and nodes and {*lost}.isdisjoint(nodes):
+            running[name] = nodes
+        elif name not in active:
+            stopped.append(name)
+    unclean, down = [UncleanNode(name, state.id_of(name), resources=held[name]) for name in lost], []
+    if state.may_act and not state.maintenance:
+        if lost and state.has("resources//resource[@managed='true']"):  # With nothing to manage, Pacemaker fences no node.
+            unclean = _with_fences(unclean, state, deadline)
+        elif not lost and any(not role.nodes for role in roles):
+            down = outages.find(state, deadline)
+    enabled = {role.resource for role in roles}
+    stopped.sort(key=lambda name: name not in enabled)  # A long list is cut short.
+    return Workload(running, stopped, unclean, down, state.maintenance)
+
+
+def _with_fences(nodes: list[UncleanNode], state: State, deadline: Deadline) -> list[UncleanNode]:
+    """Decide for each unclean node whether its fence is blocked.
+
+    It is if several attempts have failed, or if the controller is idle nevertheless: it has given up, or has no device to try.
+    While a fence is delayed, under way or waiting for a watchdog, the controller is not idle.
+    """
+    formed, has_device, delay = _ring_formed(deadline), state.has_fence_device, controller.longest_delay(state)
+    failed = {node.name: _failed_fences(state, node.name, formed) for node in nodes}
+    is_ring_new = 0 <= time.time() - formed < delay
+    # Nothing records when quorum was gained in an old ring, so only waiting shows that no first attempt will come.
+    wait = delay if has_device and not all(failed.values()) and not is_ring_new else 0
+    is_in_doubt = any(len(each) < FAILED_FENCES for each in failed.values()) and state.is_dc_online
+    abandoned = _abandoned(state, 0, deadline) if is_in_doubt else set()
+    if abandoned and wait:
+        abandoned = _abandoned(state, wait, deadline)
+    found = []
+    for node in nodes:
+        attempts = failed[node.name]
+        reason = cut(attempts[0].get("exit-reason", "")) if attempts else "" if has_device else "no fence device is configured"
+        is_early = has_device and not attempts and is_ring_new
+        blocked = len(attempts) >= FAILED_FENCES or (node.name in abandoned and not is_early)
+        found.append(UncleanNode(node.name, node.id, blocked, len(attempts), reason, node.resources))
+    return found
+
+
+def _ring_formed(deadline: Deadline) -> int:
+    """Return when this node's ring formed, in seconds since the epoch; 0 if that is not known.
+
+    Pacemaker does not record when it lost a node, but corosyncd and Corosync both write the id of each new ring to a file.
+    """
+    try:
+        with Cmap(timeout=deadline.left()) as cmap:
+            folder = Path(str(setting(cmap, "system.state_dir") or DEFAULT_STATE_DIRECTORY))
+        return max((int(file.stat().st_mtime) for file in folder.glob("ringid_*")), default=0)
+    except (CorosyncError, OSError):
+        return 0
+
+
+def _abandoned(state: State, seconds: float, deadline: Deadline) -> set[str]:
+    """Return the unclean nodes without a pending fence, if the controller is idle now and for the next ``seconds``."""
+    if (later := controller.after_idle(state, seconds, deadline)) is None:
+        return set()
+    return {*later.unclean} - {each.get("target") for each in later.monitor.iterfind(".//fence_event[@status='pending']")}
+
+
+def _failed_fences(state: State, name: str, ring_formed: int) -> list[Element]:
+    """Return the controller's failed attempts to fence a node in this incident, the newest first.
+
+    The history also has earlier incidents. One has ended if a fence has succeeded, the ring has changed, or an action has run on
+    the node. The last is the only sign of a Pacemaker Remote node's return, but a ring's member can rejoin without any action.
+    """
+    in_service, found = max(ring_formed, last_action(state_of(state.cib, name))), []
+    for event in (event for event in state.fences(name) if event.get("status") != "pending"):
+        if event.get("status") != "failed" or _completed(event) < in_service:
+            break
+        if event.get("client", "").startswith(_CONTROLLERS):
+            found.append(event)
+    return found
+
+
+def _completed(event: Element) -> float:
+    """Return the end of a fence in seconds since the epoch, or 0. Pacemaker puts a space before a numeric time zone."""
+    date, _, clock = event.get("completed", "").partition(" ")
+    try:
+        return datetime.fromisoformat(f"{date} {clock.replace(' ', '')}").timestamp()
+    except ValueError:
+        return 0
