@@ -86,9 +86,12 @@ class Agents:
         self._copies |= {host: words for host, words in deployed.items() if not isinstance(words, HostFailure)}
         return {**installed, **{host: deployed.get(host) or self._copies[host] for host in copied}}
 
-    def states(self, hosts: Iterable[TargetHost], **options: Any) -> dict[TargetHost, State | str]:
-        """Return each host's state, or why it is not known. ``options`` are the fields of ``Inspect``."""
-        replies = self.ask(INSPECT, dict.fromkeys(hosts, Inspect(**options)))
+    def states(self, hosts: Iterable[TargetHost], *, workload: bool = False, **options: Any) -> dict[TargetHost, State | str]:
+        """Return each host's state, or why it is not known. The options are those of ``Inspect``.
+
+        Only the other hosts are asked for their ``workload``, which is slow to read and which the caller has for this one.
+        """
+        replies = self.ask(INSPECT, {host: Inspect(workload=workload and not host.local, **options) for host in hosts})
         return {host: reply.reason if isinstance(reply, HostFailure) else reply for host, reply in replies.items()}
 
     def states_from_own_copy(self, hosts: Collection[TargetHost]) -> dict[TargetHost, State]:

@@ -19,7 +19,7 @@ from corosyncctl.config_files.edits import DEVICE, NET, NODES, QUORUM, TOTEM, ad
 from corosyncctl.device import clients, heuristic, settings
 from corosyncctl.device.clients import Clients
 from corosyncctl.device.server import Server, ServerState
-from corosyncctl.guard.verdict import Harm
+from corosyncctl.guard.verdict import NO_QUORUM
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, listed, printable
 
@@ -184,7 +184,7 @@ def _remove(options: argparse.Namespace) -> int:
         plan = plan_edit(session, hosts, lambda file: settings.remove(file, two_node=options.two_node))
         plan = replace(plan, two_node=options.two_node)
         # The cluster may need the device's vote until the reload lowers the quorum.
-        stop_first = not rollout.judge(session, plan, device_stopped=True).predicts(Harm.QUORUM)
+        stop_first = not rollout.judge(session, plan, device_stopped=True).predicts(NO_QUORUM)
         change = rollout.validate(session, plan, device_stopped=stop_first)
         if not options.dry_run:
             if stop_first:

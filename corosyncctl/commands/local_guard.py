@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from corosyncctl.cluster.prediction import Keys, keys_from, voting_values
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Snapshot, take, time_limit
-from corosyncctl.guard.facts import Node, Nodes
+from corosyncctl.guard.facts import Nodes, assumed_alike
 from corosyncctl.guard.judge import judge
 from corosyncctl.guard.steps import Reconfigure
 from corosyncctl.guard.verdict import Verdict
@@ -24,9 +24,7 @@ def keys_in_force() -> Keys:
 
 def members(snapshot: Snapshot) -> Nodes:
     """Return the guard's facts about this node's partition."""
-    keys, local = keys_in_force(), dependents.read()
-    present = (node for node in snapshot.nodes if node.member or node.id == snapshot.node)
-    return {node.id: Node(node.name, True, snapshot if node.id == snapshot.node else None, keys, local) for node in present}
+    return assumed_alike(snapshot, keys_in_force(), {snapshot.node: dependents.read()})
 
 
 def judge_settings(planned: Callable[[], Keys], *, everywhere: bool) -> Verdict:
@@ -38,8 +36,8 @@ def judge_settings(planned: Callable[[], Keys], *, everywhere: bool) -> Verdict:
 
 
 def permits(verdict: Verdict, *, force: bool) -> bool:
-    """Report a verdict on standard error, and return whether to proceed. Here, ``force`` overrides every objection."""
-    refused = bool(verdict.objections) and not force
-    for line in [f"Refused: {verdict.objections[0].text}."] if refused else verdict.lines():
+    """Report a verdict on standard error, and return whether to proceed. Here, ``force`` overrides every obstacle."""
+    refused = bool(verdict.obstacles) and not force
+    for line in [f"Refused: {verdict.obstacles[0].text}."] if refused else verdict.lines():
         print(printable(line), file=sys.stderr)
     return not refused

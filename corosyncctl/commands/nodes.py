@@ -26,7 +26,7 @@ from corosyncctl.config_files import edits
 from corosyncctl.config_files.editor import Editor, editor
 from corosyncctl.config_files.edits import NODES, QUORUM, TOTEM, addresses_of, copy_for, name_of, settings_of, shared_settings
 from corosyncctl.device.clients import Clients
-from corosyncctl.guard.verdict import Harm
+from corosyncctl.guard.verdict import NO_QUORUM
 from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.pacemaker.host_files import KEY_FILE as PACEMAKER_KEY_FILE
 from corosyncctl.ssh import TargetHost
@@ -311,7 +311,7 @@ def _set_vote(file: Editor, name: str, vote: int) -> None:
 def _would_cost_lone_node_quorum(session: ClusterSession, plan: ChangePlan) -> bool:
     """Return whether a one-node cluster would lose quorum between the reload and the second node's arrival."""
     nodes = {host.id for host in (*session.local.hosts(), *plan.files)}
-    return len(nodes) == 2 and rollout.judge(session, plan).predicts(Harm.QUORUM)
+    return len(nodes) == 2 and rollout.judge(session, plan).predicts(NO_QUORUM)
 
 
 def _has_joined(local: State, joiner: TargetHost) -> bool:

@@ -7,6 +7,7 @@ from typing import Any
 
 from corosyncctl.diagnose.analysis import failover, resources
 from corosyncctl.diagnose.model.observations import Observations
+from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.pacemaker.workload import Workload
 
 
@@ -17,11 +18,14 @@ def services_as_json(observed: Observations) -> dict[str, Any]:
         fields = {name: value for name, value in asdict(workload).items() if name not in ("outages", "failover")}
         found["resources"] = fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}
     if observed.snapshot:
-        found["failover"] = [
-            asdict(loss) | {"id": loss.id or None, "verdict": loss.verdict, "unknown": loss.unknown or None}
-            for loss in failover.losses(observed)
-        ]
+        found["failover"] = list(map(_loss_as_json, failover.losses(observed)))
     return found
+
+
+def _loss_as_json(loss: NodeLoss) -> dict[str, Any]:
+    obstacles = [{"id": it.id, "reason": it.reason, "remedy": it.remedy, "is_failure": it.is_failure} for it in loss.obstacles]
+    fields = {"name": loss.name, "id": loss.id or None, "verdict": loss.verdict, "obstacles": obstacles}
+    return fields | {"stranded": loss.stranded, "tied": loss.tied, "unknown": loss.unknown or None}
 
 
 def alarm(workload: Workload | None) -> str:

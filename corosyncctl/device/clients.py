@@ -256,8 +256,8 @@ class Clients:
         restart = self.must_restart(plan)
         if not restart and all(plan.files[host] == session.states[host].files for host in hosts):
             return earlier, ""
-        if objections := rollout.judge(session, plan, device_stopped=restart).objections:
-            return earlier, objections[0].text
+        if obstacles := rollout.judge(session, plan, device_stopped=restart).obstacles:
+            return earlier, obstacles[0].text
         change = rollout.validate(session, plan, device_stopped=restart)
         if restart:
             stop(session, hosts)

@@ -34,6 +34,7 @@ from corosyncctl.diagnose.collect.system_logs import system_logs
 from corosyncctl.diagnose.excerpts import excerpt
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.observations import Network, Observations, Peer
+from corosyncctl.guard.facts import Dependents
 from corosyncctl.logs.archives import BoundedHeader
 from corosyncctl.logs.files import lines_of
 from corosyncctl.logs.reader import Log, Reader
@@ -103,6 +104,7 @@ def collect(config: str) -> dict[str, str]:
         "files": observed.files[observed.here]._asdict() if observed.here in observed.files else None,
         "system_log_problem": system_log.problem,
         "workload": encode(observed.workload),
+        "dependents": encode(observed.dependents),
         "pacemakers": observed.pacemakers,
         "pacemaker_stopped": bool(observed.stopped_pacemakers),
         "may_have_resources": observed.may_have_resources,
@@ -203,6 +205,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         files={here: stored_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
+        dependents=decode(Dependents, observed.get("dependents", {})),
         pacemakers=None if pacemakers is None else list(map(int, pacemakers)),
         stopped_pacemakers=[here] if observed.get("pacemaker_stopped") else [],
         may_have_resources=bool(observed.get("may_have_resources")),

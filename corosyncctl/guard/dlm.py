@@ -11,12 +11,12 @@ from typing import Final
 from corosyncctl.cluster.prediction import Keys, links_of
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.guard.facts import Dlm, Node, Nodes, Pacemaker
-from corosyncctl.guard.steps import How, Reconfigure, Step, Stop
-from corosyncctl.guard.verdict import Verdict
+from corosyncctl.guard.steps import How, Lose, Reconfigure, Step, Stop
+from corosyncctl.guard.verdict import Obstacle, Verdict
 from corosyncctl.tool import listed
 from corosyncd.icmap.values import text_of
 
-_STOP_DLM: Final = "Unmount its file systems and stop DLM on all nodes first; under Pacemaker, corosyncctl stop --all does both"
+_STOP_DLM: Final = "Unmount its file systems and stop DLM on all nodes first; under Pacemaker, corosyncctl stop --all does both."
 
 
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
@@ -26,33 +26,33 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             continue
         if isinstance(step, Stop) and number in step.nodes:
             _check_stop(number, node, dlm, step, verdict)
+        elif isinstance(step, Lose) and number == step.outlook.id:
+            verdict.effects.append(f"If {node.name} runs DLM, it will be fenced, and its lockspaces will block until then.")
+            if dlm.lockspaces and not node.dependents.runs_pacemaker:
+                verdict.unknown = "DLM runs without Pacemaker, and its own fence devices are not examined"
         elif isinstance(step, Reconfigure) and number in step.keys and node.view:
             _check_change(node.view, dlm, step.keys[number], verdict)
 
 
 def _check_stop(number: int, node: Node, dlm: Dlm, step: Stop, verdict: Verdict) -> None:
     pacemaker = node.dependents.pacemaker
-    if step.how is How.KILL:
-        verdict.effects.append(f"If {node.name} runs DLM, it will be fenced, and its lockspaces will block until then.")
-    elif not (pacemaker and pacemaker.dlm_resources):
+    if not (pacemaker and pacemaker.dlm_resources):
         if dlm.lockspaces and not (pacemaker and _unmounts_all(pacemaker, number, dlm, step)):
-            verdict.refuse(
-                f"{node.name} uses the DLM lockspace {listed(dlm.lockspaces)}, and would be fenced; unmount or release it first"
-            )
+            reason = f"{node.name} uses the DLM lockspace {listed(dlm.lockspaces)}, and would be fenced"
+            verdict.refuse("dlm", reason, "Unmount or release it first.")
         elif step.how in (How.LEAVE, How.REMOVE):  # The other ways stop its service first.
-            verdict.refuse(f"{node.name} runs dlm_controld, and would be fenced; run systemctl stop dlm there first")
+            verdict.refuse("dlm", f"{node.name} runs dlm_controld, and would be fenced", "Run systemctl stop dlm there first.")
     elif step.maintenance or pacemaker.maintenance:
-        verdict.refuse(
-            f"DLM is in use on {node.name}, and would not survive the daemon's stop in maintenance mode; do without that mode"
-        )
+        reason = f"DLM is in use on {node.name}, and would not survive the daemon's stop in maintenance mode"
+        verdict.refuse("dlm", reason, "Do without that mode.")
     elif kept := [name for name in pacemaker.dlm_resources if step.forecast and name in step.forecast.left_running]:
-        verdict.refuse(f"Pacemaker would leave DLM running on {node.name}; let it manage {listed(kept)} and what uses it first")
-    elif (own := pacemaker.nodes.get(number)) and (foreign := [each for each in dlm.mounts if not {*each} & {*own.directories}]):
+        reason = f"Pacemaker would leave DLM running on {node.name}"
+        verdict.refuse("dlm", reason, f"Let it manage {listed(kept)} and what uses it first.")
+    elif (own := pacemaker.nodes.get(number)) and (foreign := [it[0] for it in dlm.mounts if not {*it} & {*own.directories}]):
+        reason = f"no resource has mounted {listed(foreign)} on {node.name}, so Pacemaker would fail to stop DLM, and fence it"
         verdict.refuse(
-            f"no resource has mounted {listed(points[0] for points in foreign)} on {node.name}, so Pacemaker would fail to stop "
-            "DLM, and fence the node; unmount it first",
-            forceable=True,  # A resource can also mount a file system without naming its directory.
-        )
+            "dlm", reason, "Unmount it first.", forceable=True
+        )  # A resource may not name the directory that it mounts.
 
 
 def _unmounts_all(pacemaker: Pacemaker, number: int, dlm: Dlm, step: Stop) -> bool:
@@ -68,19 +68,14 @@ def _check_change(view: Snapshot, dlm: Dlm, keys: Keys, verdict: Verdict) -> Non
     before = sorted(link.number for link in own.links)
     after = links_of(keys).get(view.node) or before
     if removed := [str(link) for link in (before if dlm.sctp else before[:1]) if link not in after]:
-        verdict.refuse(f"DLM on {own.name} uses the addresses of link {listed(removed)}, and cannot change them. {_STOP_DLM}")
+        reason = f"DLM on {own.name} uses the addresses of link {listed(removed)}, and cannot change them"
+        verdict.refuse("dlm-link", reason, _STOP_DLM)
     elif before and after[0] != before[0]:
-        verdict.refuse(
-            f"DLM on {own.name} uses link {before[0]}, but a restarted node would use link {after[0]}. Choose a higher number "
-            f"with --link. Otherwise: {_STOP_DLM[0].lower()}{_STOP_DLM[1:]}"
-        )
+        reason = f"DLM on {own.name} uses link {before[0]}, but a restarted node would use link {after[0]}"
+        verdict.refuse("dlm-link", reason, f"Choose a higher number with --link, or do without DLM for the change. {_STOP_DLM}")
     elif len(after) > len(before) == 1 and not dlm.sctp:
-        verdict.warnings.append(
-            f"DLM keeps using only link {before[0]}. Older kernels cannot mount again with several links, unless "
-            "dlm.conf has protocol=sctp on all nodes"
-        )
+        remedy = "Older kernels cannot mount again with several links, unless dlm.conf has protocol=sctp on all nodes."
+        verdict.warnings.append(Obstacle("dlm-link", f"DLM keeps using only link {before[0]}", remedy))
     if dlm.mounts and (name := text_of(keys.get("totem.cluster_name"))) and name != view.cluster:
-        verdict.refuse(
-            f"{dlm.mounts[0][0]} belongs to the cluster '{view.cluster}', and could not be mounted after a restart until its "
-            f"lock table is renamed. {_STOP_DLM}"
-        )
+        reason = f"{dlm.mounts[0][0]} belongs to the cluster '{view.cluster}', and could not be mounted after a restart"
+        verdict.refuse("dlm-name", f"{reason} until its lock table is renamed", _STOP_DLM)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple
 
 from corosyncctl.cluster.prediction import Keys
@@ -22,6 +22,8 @@ class Role:
     nodes: Sequence[str]
     parents: Sequence[str] = ()
     """The clone, bundle and group that contain the resource, outermost first."""
+    may_stop: bool = False
+    """Whether the resource, or anything that contains it, is marked as allowed to be down while its node is."""
 
     @property
     def label(self) -> str:
@@ -219,3 +221,11 @@ class Node(NamedTuple):
 
 Nodes = Mapping[int, Node]
 """The nodes by id."""
+
+
+def assumed_alike(view: Snapshot, keys: Keys, known: Mapping[int, Dependents]) -> Nodes:
+    """Return a node's partition. A member that is not ``known`` is taken to be like the first that is, apart from its name."""
+    usual = next(iter(known.values()))
+    usual = replace(usual, sbd=usual.sbd and replace(usual.sbd, name=None, name_may_be_new=False))
+    present = (node for node in view.nodes if node.member or node.id == view.node)
+    return {it.id: Node(it.name, True, view if it.id == view.node else None, keys, known.get(it.id, usual)) for it in present}

@@ -14,7 +14,7 @@ def judge(nodes: Nodes, steps: Iterable[Step]) -> Verdict:
     """Judge each step, taken from the present state, against every party's conditions.
 
     The order matters in two ways. A ``Reconfigure`` must precede the ``Stop`` of the node that it removes: ``quorum`` sets
-    ``Verdict.stand_alone`` for the first, and ``sbd`` reads it for the second. And a refusal shows only the first objection, so
+    ``Verdict.stand_alone`` for the first, and ``sbd`` reads it for the second. And a refusal shows only the first obstacle, so
     the parties that can cost quorum or reset a host come before Pacemaker's resources.
     """
     verdict = Verdict()

@@ -10,14 +10,15 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Collection, Iterator
-from enum import Enum, auto
+from dataclasses import replace
+from shlex import quote
 from typing import Final
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.cluster.timers import Timers
 from corosyncctl.guard.facts import Dependents, Node, Nodes, Sbd
-from corosyncctl.guard.steps import Continue, How, Reconfigure, Start, Step, Stop
-from corosyncctl.guard.verdict import Verdict
+from corosyncctl.guard.steps import Continue, How, Lose, Reconfigure, Start, Step, Stop
+from corosyncctl.guard.verdict import Obstacle, Verdict
 from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.tool import listed
 from corosyncd.config.resolver import is_numeric
@@ -34,16 +35,9 @@ REACTION_SECONDS: Final = 5
 """How long sbd keeps feeding the watchdog after its node has lost quorum."""
 FORMING_SECONDS: Final = 0.25
 _UNITS: Final = {"ms": 0.001, "us": 0.000001, "s": 1, "m": 60, "h": 3600}
-
-
-class _Rule(Enum):
-    """Identifies a rule, since its text changes with the timers."""
-
-    TWO_NODE = auto()
-    WATCHDOG = auto()
-    FENCE = auto()
-    OWN = auto()
-    """A rule among the settings of sbd and Pacemaker alone, which no change to the daemon's file can break."""
+_PAUSE: Final = "sbd-pause"
+_OWN: Final = "sbd-timeouts"
+"""The id of the rules among the settings of sbd and Pacemaker alone, which no change to the daemon's file can break."""
 
 
 def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
@@ -59,35 +53,36 @@ def check(nodes: Nodes, step: Step, verdict: Verdict) -> None:
             case Continue():
                 _check_name(number, node, sbd, verdict)
                 _check_start(node, sbd, node.dependents, verdict)
-                _check_reaction(number, node, sbd, verdict)
-                verdict.warnings += (text for _, text in _broken_rules(node, sbd, node.keys))
+                verdict.obstacles += _reaction_faults(number, node, sbd, node.dependents)
+                verdict.warnings += _broken_rules(node, sbd, node.keys)
+            case Lose() if sbd.running and step.outlook.id in nodes:
+                _check_loss(nodes, number, sbd, step.outlook.id, verdict)
             case Reconfigure() if number in step.keys:
                 _check_change(node, sbd, step.keys[number], verdict)
                 _check_rules(nodes, number, sbd, step, verdict)
             case Stop() if number not in step.nodes:
-                _check_survivor(nodes, number, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
+                _check_survivor(nodes, number, sbd, step.nodes, step.how is How.REMOVE and verdict.stand_alone, verdict)
             case Stop(how=How.RESTART):
                 _check_name(number, node, sbd, verdict)
                 _check_start(node, sbd, node.dependents, verdict)
                 verdict.warnings += _reaction_faults(number, node, sbd, node.dependents)
 
 
-def failover_faults(number: int, node: Node, lost_node: str, *, needs_watchdog: bool) -> Iterator[str]:
-    """Yield why this node's sbd would spoil the failover from a node, each followed by the remedy.
-
-    ``needs_watchdog`` says that the lost node has no other fence.
-    """
-    if (sbd := node.dependents.sbd) is None:
-        return
-    yield from (text for rule, text in _broken_rules(node, sbd, node.keys) if rule is _Rule.TWO_NODE)
-    if needs_watchdog and sbd.diskless:
-        verdict = Verdict()
-        _check_reaction(number, node, sbd, verdict)
-        if lost_node == node.name:
-            _check_name(number, node, sbd, verdict)
-        yield from (objection.text for objection in verdict.objections)
-        if sbd.timeout is not None:
-            yield from (text for _, text in _broken_fence_rules(node.dependents, Timers.of(node.keys), sbd.timeout))
+def _check_loss(nodes: Nodes, number: int, sbd: Sbd, lost: int, verdict: Verdict) -> None:
+    """A survivor must not be reset, and the lost node must be, before the others assume it. A short pause is no failover."""
+    node, cib = nodes[number], nodes[number].dependents
+    broken = [each for each in _broken_rules(node, sbd, node.keys) if each.id != _PAUSE]
+    if number != lost:
+        verdict.obstacles += (each for each in broken if each.id == "sbd-two-node" and _is_left_alone(nodes, number, [lost]))
+    elif cib.pacemaker and number in cib.pacemaker.nodes and cib.pacemaker.nodes[number].online:
+        if not _is_fence(_name_in_pacemaker(number, node, cib), sbd, cib):
+            return
+        _check_name(number, node, sbd, verdict)
+        verdict.obstacles += (*_reaction_faults(number, node, sbd, cib), *(each for each in broken if each.id != "sbd-two-node"))
+        if sbd.timeout is None:
+            verdict.unknown = "sbd's timeouts cannot be read"
+        elif name_fault(number, node, sbd, cib) if sbd.unit_edited else sbd.name_may_be_new:
+            verdict.unknown = "sbd's unit or file has been edited, so the name by which it looks for its node is not known"
 
 
 def seconds_of(text: str) -> int | None:
@@ -126,35 +121,36 @@ def _remedy(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
     watchdog, fence = advised_timeouts(timers, sbd.timeout or 0)
     restart = "restart sbd with corosyncctl restart --all, or stop --all and start --all"
     if sbd.msgwait is not None:
-        return f"Create sbd's disks again with a watchdog timeout of {watchdog} s and twice that as msgwait, and {restart}"
+        return f"Create sbd's disks again with a watchdog timeout of {watchdog} s and twice that as msgwait, and {restart}."
     then = f", and {restart}" if sbd.running else ""
-    return f"Set Pacemaker's {_properties_to(cib, fence)}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}"
+    return f"Set Pacemaker's {_properties_to(cib, fence)}, then SBD_WATCHDOG_TIMEOUT to {watchdog} on every node{then}."
 
 
 def _has_two_node(keys: Keys) -> bool:
     return bool(integer_of(keys.get(TWO_NODE), 0))
 
 
-def _distrust(cib: Dependents, sbd: Sbd, timers: Timers) -> str:
-    """Return why sbd does not trust the quorum with these timers, and the remedy; "" if it does."""
-    if not sbd.diskless or sbd.timeout is None or _device_seconds(timers) <= sbd.timeout:
-        return ""
-    return (
-        f"the quorum device's sync_timeout, {_device_seconds(timers)} s, exceeds the watchdog timeout, {sbd.timeout} s. "
-        f"{_remedy(cib, sbd, timers)}"
-    )
+def _check_trust(cib: Dependents, sbd: Sbd, timers: Timers, result: str, verdict: Verdict, *, forceable: bool) -> bool:
+    """Return whether sbd trusts the quorum with these timers, and refuse otherwise."""
+    if not sbd.diskless or sbd.timeout is None or (seconds := _device_seconds(timers)) <= sbd.timeout:
+        return True
+    reason = f"{result}: the quorum device's sync_timeout, {seconds} s, exceeds the watchdog timeout, {sbd.timeout} s"
+    verdict.refuse("sbd-sync-timeout", reason, _remedy(cib, sbd, timers), forceable=forceable)
+    return False
 
 
-def name_fault(number: int, node: Node, sbd: Sbd, cib: Dependents, *, is_fence: bool = False) -> str:
-    """Return why sbd's file keeps it from fencing its node, and the remedy; "" if it does not, or nothing relies on that.
+def name_fault(number: int, node: Node, sbd: Sbd, cib: Dependents, *, is_fence: bool = False) -> Obstacle | None:
+    """Return why sbd's file keeps it from fencing its node; None if it does not, or nothing relies on that.
 
     sbd feeds the watchdog for ever if Pacemaker has no node of its name, and the name also selects its slot on a disk.
     """
     name = _name_in_pacemaker(number, node, cib)
     # Pacemaker calls a node by its host's name if the nodelist has only an address.
     if sbd.name is None or sbd.name.lower() == name.lower() or is_numeric(name) or not (is_fence or _is_fence(name, sbd, cib)):
-        return ""
-    return f"sbd looks for the node {sbd.name} instead of {name}, and so cannot fence it. Set -n {name} in SBD_OPTS on that host"
+        return None
+    reason = f"sbd looks for the node {sbd.name} instead of {name}, and so cannot fence it"
+    unless = "unless its edited systemd unit passes the name, " if sbd.unit_edited else ""
+    return Obstacle("sbd-name", unless + reason, f"Set -n {name} in SBD_OPTS on that host.", forceable=True)
 
 
 def _name_in_pacemaker(number: int, node: Node, cib: Dependents) -> str:
@@ -173,31 +169,27 @@ def is_assumed_to_reset(name: str, cib: Dependents) -> bool:
 
 def _check_name(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
     if not sbd.unit_edited and (fault := name_fault(number, node, sbd, node.dependents)):
-        verdict.refuse(f"{fault}, and run corosyncctl restart {node.name}", forceable=True)
+        verdict.obstacles.append(replace(fault, remedy=f"{fault.remedy} Then run corosyncctl restart {quote(node.name)}"))
 
 
 def _check_name_at_start(nodes: Nodes, number: int, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
     """A new cluster starts before its fencing is configured, and may never rely on sbd, so it is only warned."""
     node, is_new_cluster = nodes[number], all(other.is_new for other in nodes.values())
     fault = name_fault(number, node, sbd, cib, is_fence=is_new_cluster)
-    stop_first = f"run corosyncctl stop {node.name} before you start it"
+    stop_first = f"Run corosyncctl stop {quote(node.name)} before you start it."
     if fault and sbd.unit_edited:
-        verdict.warnings.append(f"unless its edited systemd unit passes the name, {fault}")
+        verdict.warnings.append(fault)
     elif fault and not name_fault(number, node, sbd, cib):
-        verdict.warnings.append(f"{fault}, and run corosyncctl restart {node.name}, before the cluster relies on sbd")
+        then = f"Then run corosyncctl restart {quote(node.name)}, before the cluster relies on sbd."
+        verdict.warnings.append(replace(fault, remedy=f"{fault.remedy} {then}"))
     elif fault:
-        verdict.refuse(f"{fault}, and {stop_first}" if sbd.running else fault, forceable=True)
+        verdict.obstacles.append(replace(fault, remedy=f"{fault.remedy} {stop_first}") if sbd.running else fault)
     elif sbd.name_may_be_new and _is_fence(node.name, sbd, cib):
-        text = f"sbd's file on {node.name} was edited after sbd started, so it may still look for the host's name"
-        verdict.refuse(f"{text}; {stop_first}", forceable=True)
+        reason = f"sbd's file on {node.name} was edited after sbd started, so it may still look for the host's name"
+        verdict.refuse("sbd-name", reason, stop_first, forceable=True)
 
 
-def _check_reaction(number: int, node: Node, sbd: Sbd, verdict: Verdict) -> None:
-    for fault in _reaction_faults(number, node, sbd, node.dependents):
-        verdict.refuse(fault)
-
-
-def _reaction_faults(number: int, node: Node, sbd: Sbd, cib: Dependents) -> Iterator[str]:
+def _reaction_faults(number: int, node: Node, sbd: Sbd, cib: Dependents) -> Iterator[Obstacle]:
     """Pacemaker never cancels its wait for a watchdog. A node that rejoins meanwhile is not reset, and only hears of its fence.
 
     By default, Pacemaker then exits there and leaves the resources running, until the watchdog expires after all.
@@ -206,10 +198,8 @@ def _reaction_faults(number: int, node: Node, sbd: Sbd, cib: Dependents) -> Iter
     relies_on_watchdog = sbd.diskless and is_assumed_to_reset(_name_in_pacemaker(number, node, cib), cib)
     if relies_on_watchdog and (cib.cluster_property(REACTION) or "").lower() != "panic":
         name = cib.property_name(REACTION)
-        yield (
-            f"{name} is not panic, so a service can run twice after a short network outage. "
-            f"Run crm_attribute --name {name} --update panic"
-        )
+        reason = f"{name} is not panic, so a service can run twice after a short network outage"
+        yield Obstacle("sbd-reaction", reason, f"Run crm_attribute --name {name} --update panic")
 
 
 def _check_joining(nodes: Nodes, number: int, starts_pacemaker: bool, verdict: Verdict) -> None:
@@ -219,20 +209,16 @@ def _check_joining(nodes: Nodes, number: int, starts_pacemaker: bool, verdict: V
         _check_name_at_start(nodes, number, sbd, cib, verdict)
         verdict.warnings += _reaction_faults(number, node, sbd, cib)
     if sbd and starts_pacemaker and _lacks_disk(node, sbd, cib):
-        verdict.refuse(
-            f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced. Configure sbd there as on "
-            f"the other nodes, and run corosyncctl stop {node.name} before you start it",
-            forceable=True,
-        )
+        reason = f"sbd has no disk on {node.name}, which might run resources although it cannot be fenced"
+        remedy = f"Configure sbd there as on the other nodes, and run corosyncctl stop {quote(node.name)} before you start it."
+        verdict.refuse("sbd-missing", reason, remedy, forceable=True)
     elif sbd and not sbd.running:
         _check_start(node, sbd, cib, verdict)
     elif sbd and starts_pacemaker:
         _check_fence_timeout(node, sbd, cib, verdict)
     elif starts_pacemaker and (need := _need_for_sbd(node, cib)):
-        verdict.refuse(
-            f"{node.name} has no sbd, {need}. Configure and enable sbd there as on the other nodes, before Pacemaker starts",
-            forceable=True,
-        )
+        remedy = "Configure and enable sbd there as on the other nodes, before Pacemaker starts."
+        verdict.refuse("sbd-missing", f"{node.name} has no sbd, {need}", remedy, forceable=True)
 
 
 def _governing_cib(nodes: Nodes, node: Node) -> Dependents:
@@ -266,9 +252,7 @@ def _need_for_sbd(node: Node, cib: Dependents) -> str:
 
 
 def _check_start(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict) -> None:
-    if distrust := _distrust(cib, sbd, Timers.of(node.keys)):
-        verdict.refuse(f"sbd cannot start on {node.name}: {distrust}", forceable=True)
-    else:
+    if _check_trust(cib, sbd, Timers.of(node.keys), f"sbd cannot start on {node.name}", verdict, forceable=True):
         _check_fence_timeout(node, sbd, cib, verdict)
 
 
@@ -279,28 +263,25 @@ def _check_fence_timeout(node: Node, sbd: Sbd, cib: Dependents, verdict: Verdict
     if 0 < fence < sbd.timeout:
         _, advised = advised_timeouts(Timers.of(node.keys), sbd.timeout)
         offline = "" if cib.pacemaker else "restore SBD_WATCHDOG_TIMEOUT, start the node, and "
-        verdict.refuse(
-            f"Pacemaker cannot start on {node.name}: {cib.property_name(FENCE_TIMEOUT)}, {fence} s, is below sbd's watchdog "
-            f"timeout, {sbd.timeout} s. First {offline}raise {_properties_to(cib, advised)}",
-            forceable=True,
-        )
+        reason = f"{cib.property_name(FENCE_TIMEOUT)}, {fence} s, is below sbd's watchdog timeout, {sbd.timeout} s"
+        remedy = f"First {offline}raise {_properties_to(cib, advised)}."
+        verdict.refuse(_OWN, f"Pacemaker cannot start on {node.name}: {reason}", remedy, forceable=True)
 
 
 def _check_longer_sync(node: Node, sbd: Sbd, timers: Timers, verdict: Verdict) -> None:
     """Refuse ``timers`` that lengthen the quorum device's sync timeout, unless diskless sbd is known to outlast the new one."""
-    if distrust := _distrust(node.dependents, sbd, timers):
-        verdict.refuse(f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}: {distrust}")
-    elif sbd.outdated:
+    result = f"sbd would {'reset' if sbd.running else 'not start on'} {node.name}"
+    if _check_trust(node.dependents, sbd, timers, result, verdict, forceable=False) and sbd.outdated:
         _refuse_outdated(node, _device_seconds(timers), verdict)
     elif sbd.timeout is None:
-        verdict.refuse(f"sbd's watchdog timeout on {node.name} cannot be read; check its configuration and its disks")
+        reason = f"sbd's watchdog timeout on {node.name} cannot be read"
+        verdict.refuse("sbd-unknown", reason, "Check its configuration and its disks.")
 
 
 def _refuse_outdated(node: Node, needed: int, verdict: Verdict) -> None:
-    verdict.refuse(
-        f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below "
-        f"{needed} s would reset the host. Restart sbd first: corosyncctl restart --all, or stop --all and start --all"
-    )
+    reason = f"sbd's configuration on {node.name} was edited after sbd started, and a watchdog timeout below {needed} s"
+    remedy = "Restart sbd first: corosyncctl restart --all, or stop --all and start --all"
+    verdict.refuse("sbd-unknown", f"{reason} would reset the host", remedy)
 
 
 def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
@@ -308,10 +289,8 @@ def _check_change(node: Node, sbd: Sbd, keys: Keys, verdict: Verdict) -> None:
     if sbd.diskless and _device_seconds(after) > _device_seconds(before):
         _check_longer_sync(node, sbd, after, verdict)
     if sbd.diskless and sbd.running and _has_two_node(node.keys) and TWO_NODE not in keys:
-        verdict.refuse(
-            f"sbd on {node.name} would not notice that two_node is deleted, and would reset the host when it is next alone. "
-            f"Run corosyncctl config set {TWO_NODE}=0 first"
-        )
+        reason = f"sbd on {node.name} would not notice that two_node is deleted, and would reset the host when it is next alone"
+        verdict.refuse("sbd-two-node", reason, f"Run corosyncctl config set {TWO_NODE}=0 first.")
 
 
 def _check_rules(nodes: Nodes, number: int, sbd: Sbd, step: Reconfigure, verdict: Verdict) -> None:
@@ -321,47 +300,50 @@ def _check_rules(nodes: Nodes, number: int, sbd: Sbd, step: Reconfigure, verdict
     """
     node = nodes[number]
     known = list(_broken_rules(node, sbd, node.keys))
-    for rule, text in _broken_rules(node, sbd, step.keys[number]):
-        already = (broken for other in nodes.values() for broken, _ in _broken_rules(node, sbd, other.keys))
-        if step.keeps_sbd_rules and rule is not _Rule.OWN and rule not in already:
-            verdict.refuse(f"this change would break a rule of sbd on {node.name}: {text}")
-        elif (rule, text) not in known:
-            verdict.warnings.append(text)
+    for broken in _broken_rules(node, sbd, step.keys[number]):
+        already = (each.id for other in nodes.values() for each in _broken_rules(node, sbd, other.keys))
+        if step.keeps_sbd_rules and broken.id != _OWN and broken.id not in already:
+            verdict.refuse(broken.id, f"this change would break a rule of sbd on {node.name}: {broken.reason}", broken.remedy)
+        elif broken not in known:
+            verdict.warnings.append(broken)
     if step.keeps_sbd_rules and sbd.outdated:
         needed, _ = advised_timeouts(Timers.of(step.keys[number]))
         if all(advised_timeouts(Timers.of(other.keys))[0] < needed for other in nodes.values()):
             _refuse_outdated(node, needed, verdict)
 
 
-def _check_survivor(nodes: Nodes, number: int, stopping: Collection[int], gets_two_node: bool, verdict: Verdict) -> None:
+def _check_survivor(
+    nodes: Nodes, number: int, sbd: Sbd, stopping: Collection[int], gets_two_node: bool, verdict: Verdict
+) -> None:
     node = nodes[number]
+    if sbd.running and sbd.diskless and _is_left_alone(nodes, number, stopping) and (gets_two_node or _has_two_node(node.keys)):
+        reason = f"sbd would reset {node.name}: with two_node and without a disk, it needs both nodes"
+        verdict.refuse("sbd-two-node", reason, "Stop both with corosyncctl stop --all, or add a quorum device.")
+
+
+def _is_left_alone(nodes: Nodes, number: int, gone: Collection[int]) -> bool:
     peers = {other for other, each in nodes.items() if other != number and each.dependents.sbd and each.dependents.sbd.running}
-    sbd, is_left_alone = node.dependents.sbd, bool(peers) and peers.issubset(stopping)
-    if sbd and sbd.running and sbd.diskless and is_left_alone and (gets_two_node or _has_two_node(node.keys)):
-        verdict.refuse(
-            f"sbd would reset {node.name}: with two_node and without a disk, it needs both nodes. Stop both with corosyncctl "
-            "stop --all, or add a quorum device"
-        )
+    return bool(peers) and peers.issubset(gone)
 
 
-def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[tuple[_Rule, str]]:
+def _broken_rules(node: Node, sbd: Sbd, keys: Keys) -> Iterator[Obstacle]:
     """Yield the conditions under which the next failure would reset a healthy host, or run a service twice."""
     timers, cib = Timers.of(keys), node.dependents
     if sbd.diskless and _has_two_node(keys):
-        text = "with two_node and without a disk, sbd resets the node that outlives the other. Add a quorum device or a disk"
-        yield _Rule.TWO_NODE, text
+        reason = "with two_node and without a disk, sbd resets the node that outlives the other"
+        yield Obstacle("sbd-two-node", reason, "Add a quorum device or a disk.")
     if sbd.timeout is None:
         return
     if sbd.timeout < int(timers.ring_ms / 1000) + RECONNECT_SECONDS:
-        text = f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives"
-        yield _Rule.WATCHDOG, f"{text} ({timers.ring_ms / 1000:.0f} s). {_remedy(cib, sbd, timers)}"
-    elif sbd.msgwait is not None and sbd.msgwait < 2 * sbd.timeout:
-        yield _Rule.OWN, f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout. {_remedy(cib, sbd, timers)}"
+        reason = f"sbd's watchdog timeout, {sbd.timeout} s, can reset a host during a pause that the ring survives"
+        yield Obstacle(_PAUSE, f"{reason} ({timers.ring_ms / 1000:.0f} s)", _remedy(cib, sbd, timers))
+    if sbd.msgwait is not None and sbd.msgwait < 2 * sbd.timeout:
+        yield Obstacle(_OWN, f"sbd's msgwait, {sbd.msgwait} s, is below twice its watchdog timeout", _remedy(cib, sbd, timers))
     if sbd.diskless:
         yield from _broken_fence_rules(cib, timers, sbd.timeout)
 
 
-def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Iterator[tuple[_Rule, str]]:
+def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Iterator[Obstacle]:
     fence = _duration(cib, FENCE_TIMEOUT)
     if not fence:  # Pacemaker does not rely on the watchdog.
         return
@@ -370,8 +352,10 @@ def _broken_fence_rules(cib: Dependents, timers: Timers, watchdog: int) -> Itera
     latest = _latest_reset(timers, watchdog)
     request = _duration(cib, REQUEST_TIMEOUT) or DEFAULT_REQUEST_SECONDS
     if fence < latest:
-        text = f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s"
-        yield _Rule.FENCE, f"{text}. Raise {_properties_to(cib, advised_timeouts(timers, watchdog)[1])}"
+        reason = f"Pacemaker assumes a reset after {fence} s, but a cut-off node can run for {math.ceil(latest)} s"
+        yield Obstacle("sbd-early-fence", reason, f"Raise {_properties_to(cib, advised_timeouts(timers, watchdog)[1])}.")
     elif fence > request:
-        text = f"a fence can time out after {request} s, before Pacemaker assumes the reset"
-        yield _Rule.OWN, f"{text}, so a lone survivor may never take over. Raise {cib.property_name(REQUEST_TIMEOUT)} to {fence}"
+        reason = f"a fence can time out after {request} s, before Pacemaker assumes the reset"
+        yield Obstacle(
+            _OWN, f"{reason}, so a lone survivor may never take over", f"Raise {cib.property_name(REQUEST_TIMEOUT)} to {fence}."
+        )

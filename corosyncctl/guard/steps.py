@@ -8,6 +8,7 @@ from enum import Enum, auto
 
 from corosyncctl.cluster.prediction import Keys
 from corosyncctl.guard.facts import Forecast
+from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.guard.vote_change import Plan
 
 
@@ -22,8 +23,6 @@ class How(Enum):
     """The daemon shuts down. Pacemaker must have been stopped before."""
     REMOVE = auto()
     """The same, as part of a ``Reconfigure`` that accounts for its votes."""
-    KILL = auto()
-    """The daemon exits under its clients."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +36,16 @@ class Stop:
     maintenance: bool = False
     """Whether the command turns Pacemaker's maintenance mode on first."""
     allowed_outages: Collection[str] = ()
+
+
+@dataclass(frozen=True)
+class Lose:
+    """A node fails without warning. ``status`` and ``doctor`` ask that about each node, and ``expel`` about its victim."""
+
+    outlook: NodeLoss
+    """The node, and what Pacemaker's fence devices and scheduler say of its loss."""
+    ignores_quorum: bool = False
+    """Whether Pacemaker acts without quorum."""
 
 
 @dataclass(frozen=True)
@@ -75,4 +84,4 @@ class Continue:
     """Nothing changes: the cluster is judged as it is."""
 
 
-Step = Stop | Start | Reconfigure | Expect | Continue
+Step = Stop | Lose | Start | Reconfigure | Expect | Continue

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 import os
-from pathlib import Path
-from typing import Final
+from dataclasses import replace
 
 from corosyncctl.guard.facts import Dependents
-from corosyncctl.host import dlm, sbd
-from corosyncctl.pacemaker import stored_cib, tools, view
-
-PROXMOX_WATCHDOG: Final = Path("/run/watchdog-mux.active")
-"""watchdog-mux keeps this directory while Proxmox VE's HA manager is connected to it."""
+from corosyncctl.host import dlm, quorum_users, sbd
+from corosyncctl.pacemaker import reader, stored_cib, tools, view
+from corosyncctl.pacemaker.workload import Workload
 
 
 def read() -> Dependents:
@@ -25,6 +22,15 @@ def read() -> Dependents:
         sbd=sbd.read(),
         dlm=dlm.read(),
         dlm_fences_at_start=dlm.fences_at_start(),
-        proxmox_ha=PROXMOX_WATCHDOG.exists(),
+        proxmox_ha=quorum_users.PROXMOX_WATCHDOG.exists(),
         pacemaker_silent=live is None and tools.is_running(),
     )
+
+
+def workload(seconds: float = reader.PATIENT_SECONDS) -> Workload:
+    """Ask the running Pacemaker, and add what else on this host has a part in a failover."""
+    found = reader.read(seconds)
+    if not (found.failover and found.failover.dependents):
+        return found
+    facts = replace(quorum_users.read(), pacemaker=found.failover.dependents.pacemaker)
+    return replace(found, failover=replace(found.failover, dependents=facts))

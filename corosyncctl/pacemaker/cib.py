@@ -14,6 +14,11 @@ def name_of(resource: Element) -> str:
     return resource.get("id", "").partition(":")[0]
 
 
+def is_true(value: str) -> bool:
+    """Return whether Pacemaker takes a value for true."""
+    return value.lower() in ("true", "on", "yes", "y", "1")
+
+
 def properties(cib: Element) -> dict[str, str]:
     """Return the cluster properties."""
     return pairs(cib, "configuration/crm_config/cluster_property_set")

@@ -14,19 +14,23 @@ from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
 
 from coroipc.library import Deadline
-from corosyncctl.guard.facts import Failure
-from corosyncctl.pacemaker import fencer
+from corosyncctl.guard.facts import Dependents, Failure
+from corosyncctl.guard.sbd import is_assumed_to_reset
+from corosyncctl.guard.verdict import Obstacle
+from corosyncctl.pacemaker import fencer, view
 from corosyncctl.pacemaker.cib import name_of, pairs
 from corosyncctl.pacemaker.state import State, is_enabled
-from corosyncctl.pacemaker.workload import Obstacle
+from corosyncctl.pacemaker.workload import NO_FENCE
 from corosyncctl.tool import Failed, listed
 
 WATCHDOG: Final = "watchdog"
 """The fencer's id for a node's own watchdog."""
 _SBD_AGENTS: Final = ("stonith:fence_sbd", "stonith:external/sbd")
 """They can fence every node whose sbd watches the disk."""
-_KDUMP_AGENT: Final = "stonith:fence_kdump"
-"""It only waits for a message from a crashed kernel, so it cannot fence a host that has lost power."""
+_CONDITION_AGENT: Final = "fence_heuristics_ping"
+"""It fences nothing. In a level, it only decides whether the next device is used."""
+_NO_FENCES: Final = (_CONDITION_AGENT, "fence_kdump", "external/kdumpcheck", "meatware", "fence_manual", "suicide", "null")
+"""The others wait for a crashed kernel, a human or the node itself, or do nothing. None can fence a host without power."""
 
 
 class Device(NamedTuple):
@@ -48,11 +52,11 @@ class Device(NamedTuple):
 
 
 def read(state: State) -> list[Device]:
-    """Return the enabled fence devices, without the watchdog and kdump."""
+    """Return the enabled fence devices, without the watchdog and the agents that cannot fence."""
     instances: dict[str, list[Element]] = {}
     for resource in state.monitor.iterfind("resources//resource"):
         agent = resource.get("resource_agent", "")
-        if agent.startswith("stonith:") and agent != _KDUMP_AGENT and is_enabled(resource):
+        if agent.startswith("stonith:") and agent.removeprefix("stonith:") not in _NO_FENCES and is_enabled(resource):
             instances.setdefault(name_of(resource), []).append(resource)
     return [_device(state, name, resources) for name, resources in instances.items() if name != WATCHDOG]
 
@@ -61,8 +65,7 @@ def _device(state: State, name: str, instances: Sequence[Element]) -> Device:
     agent = instances[0].get("resource_agent", "")
     working = (instance for instance in instances if instance.get("failed") != "true")
     started_on = {node.get("name", "") for instance in working for node in instance.iterfind("node")}
-    failures = (failure for failure in state.failures if failure.resource == name and failure.node not in started_on)
-    failed_starts = [failure for failure in failures if "_start_0 on " in failure.text]
+    failed_starts = [failure for failure in state.failed_starts if failure.resource == name and failure.node not in started_on]
     tried = {*started_on, *(failure.node for failure in failed_starts)}
     holders = state.cib.iterfind("configuration/resources//*[@id]")
     names = {holder.get("id", "") for holder in holders if any(part.get("id") == name for part in holder.iter("primitive"))}
@@ -114,7 +117,8 @@ def levels(state: State, target: str) -> list[list[str]]:
             if _matches(level.get("target-pattern"), target)
             or (level.get("target-attribute"), level.get("target-value")) in attributes
         ]
-    return [re.findall(r"[^\s,]+", level.get("devices", "")) for level in chosen]
+    conditions = {name for name, primitive in state.primitives.items() if primitive.get("type") == _CONDITION_AGENT}
+    return [[name for name in re.findall(r"[^\s,]+", level.get("devices", "")) if name not in conditions] for level in chosen]
 
 
 def for_target(devices: Sequence[Device], target: str, deadline: Deadline) -> list[Device]:
@@ -124,49 +128,68 @@ def for_target(devices: Sequence[Device], target: str, deadline: Deadline) -> li
 
 
 def _suffice(state: State, devices: Sequence[Device], target: str, has_watchdog: bool) -> bool:
-    """Return whether these devices for a node, and its watchdog, suffice for the other nodes to fence it."""
+    """Return whether these devices for a node, and its watchdog, suffice for the other nodes to fence it.
+
+    The fencer waits for the watchdog only after it has tried the devices, and within the same request. That can expire first,
+    in Pacemaker 2.1.5 even if a level lists the watchdog. So it does not stand in for a device that fails.
+    """
     usable = {device.name for device in devices if device.works_for(target)}
-    if has_watchdog:
+    failed = (it for device in devices if device.name not in usable for it in device.failed_starts if it.node != target)
+    if has_watchdog and not any(failed):
         usable.add(WATCHDOG)
-    return any(usable.issuperset(level) for level in levels(state, target) or [[name] for name in usable])
+    return any(level and usable.issuperset(level) for level in levels(state, target) or [[name] for name in usable])
 
 
-def _is_doubtful(device: Device, devices: Sequence[Device], target: str) -> bool:
-    """Return whether a device is untried on the other nodes, and its agent has failed on each of them."""
-    troubled = {failure.node for other in devices if other.agent == device.agent for failure in other.failed_starts}
-    return not ({*device.users} - troubled | {*device.started_on}) - {target}
-
-
-def obstacle(state: State, devices: Sequence[Device], target: str, deadline: Deadline, *, has_watchdog: bool) -> Obstacle | None:
+def obstacle(state: State, devices: Sequence[Device], target: str, deadline: Deadline) -> Obstacle | None:
     """Return why the other nodes cannot fence a node, or None if they can. Raises Failed if that is not known."""
-    listing = [device for device in devices if target.lower() in (device.targets or ())]
-    own = listing if _suffice(state, listing, target, has_watchdog) else for_target(devices, target, deadline)
+    latest = next((event.attrib for event in state.fences(target) if event.get("status") != "pending"), {})
+    if latest.get("status") == "failed":
+        remedy = f"Repair and test the fence. To dismiss the failure, run: stonith_admin --cleanup --history {quote(target)}"
+        return Obstacle(NO_FENCE, f"the last attempt to fence {target} has failed, at {latest.get('completed')}", remedy)
+    has_watchdog = state.has_watchdog and is_assumed_to_reset(target, Dependents(view.for_losses(state)))
+    own = [device for device in devices if target.lower() in (device.targets or ())]
+    if not _suffice(state, own, target, has_watchdog=False):  # An agent that fails cannot list its hosts either.
+        failing = (it for it in devices if it.targets is None and it.failed_starts and not it.works_for(target))
+        own = [*for_target(devices, target, deadline), *failing]
     if _suffice(state, own, target, has_watchdog):
-        if not _suffice(state, [device for device in own if not _is_doubtful(device, devices, target)], target, has_watchdog):
-            raise Failed("a fence device has failed on a node that has not tried the others; run corosyncctl doctor --ssh")
-        return None
-    unlisted = [device for device in devices if device.targets is None]
-    # An agent that fails cannot list its hosts either.
-    broken = (device for device in (*own, *unlisted) if not device.works_for(target))
+        return _doubt(state, devices, own, target)
+    broken, blocked = (device for device in own if not device.works_for(target)), "so its resources would not move"
     if failures := [failure for device in broken for failure in device.failed_starts if failure.node != target]:
-        return Obstacle(
-            f"no other node can fence {target}, so its resources would not move ({listed((it.text for it in failures), 2)})",
-            f"Repair the fence device, then run: crm_resource --cleanup --resource {quote(failures[0].resource)}",
-            is_failure=True,
-        )
-    if elsewhere := [device.name for device in unlisted if device.name not in fencer.devices_for("", deadline.left())]:
+        reason = f"no other node can fence {target}, {blocked} ({listed((failure.text for failure in failures), 2)})"
+        remedy = f"Repair the fence device, then run: crm_resource --cleanup --resource {quote(failures[0].resource)}"
+        return Obstacle(NO_FENCE, reason, remedy)
+    if elsewhere := [it.name for it in devices if it.targets is None and it.name not in fencer.devices_for("", deadline.left())]:
         raise Failed(f"{listed(elsewhere)} has no pcmk_host_list, and is not allowed on this node")
     if not own and not has_watchdog:
-        return Obstacle(
-            f"{target} has no fence device, so its resources would not move",
-            "Configure or enable a fence device for each node, and check the names in its pcmk_host_list.",
-        )
+        remedy = "Configure or enable a fence device for each node, and check the names in its pcmk_host_list."
+        return Obstacle(NO_FENCE, f"{target} has no fence device, {blocked}", remedy)
+    if doubtful := [device.name for device in own if _is_banned_for_health(state, device)]:
+        raise Failed(f"a rule about the nodes' health bans {listed(doubtful)}, which the fencer may still use")
     if levels(state, target):
-        return Obstacle(
-            f"no fencing level of {target} has only devices that another node can use, so its resources would not move",
-            "Correct the levels: cibadmin --query --scope fencing-topology",
-        )
-    return Obstacle(
-        f"no other node may use {listed(device.name for device in own)} to fence {target}, so its resources would not move",
-        "Allow the device on another node that runs Pacemaker: crm_mon -1 --neg-locations",
-    )
+        reason = f"no fencing level of {target} has only devices that another node can use, {blocked}"
+        return Obstacle(NO_FENCE, reason, "Correct the levels: cibadmin --query --scope fencing-topology")
+    reason = f"no other node may use {listed(device.name for device in own)} to fence {target}, {blocked}"
+    return Obstacle(NO_FENCE, reason, "Allow the device on another node that runs Pacemaker: crm_mon -1 --neg-locations")
+
+
+def _doubt(state: State, devices: Sequence[Device], own: Sequence[Device], target: str) -> Obstacle | None:
+    """Return an obstacle if a fence depends on a device that the other nodes have not tried, and its agent has failed on each."""
+    doubts = {}
+    for device in own:
+        failures = [it for other in devices if other.agent == device.agent for it in other.failed_starts if it.node != target]
+        if device.works_for(target) and not ({*device.users} - {it.node for it in failures} | {*device.started_on}) - {target}:
+            doubts[device.name] = failures[0]
+    if not doubts or _suffice(state, [device for device in own if device.name not in doubts], target, has_watchdog=False):
+        return None
+    name, failure = doubts.popitem()
+    reason = f"{failure.node} has not tried {name}, which fences {target}, and the same agent has failed there ({failure.text})"
+    remedy = f"Test it with corosyncctl doctor --ssh, then run: crm_resource --cleanup --resource {quote(failure.resource)}"
+    return Obstacle(NO_FENCE, reason, remedy)
+
+
+def _is_banned_for_health(state: State, device: Device) -> bool:
+    """The fencer evaluates the rules only when the configuration changes, so it keeps a device when an attribute does."""
+    bans = {it.get("id") for it in state.monitor.iterfind("bans/ban") if it.get("resource", "").partition(":")[0] == device.name}
+    locations = (list(location.iter()) for location in state.cib.iterfind("configuration/constraints/rsc_location"))
+    parts = (part for location in locations if any(part.get("id") in bans for part in location) for part in location)
+    return any(value.startswith("#health") for part in parts for value in part.attrib.values())

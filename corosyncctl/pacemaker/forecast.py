@@ -34,13 +34,14 @@ TRANSITIONS: Final = 6
 STOP_SECONDS: Final = 500.0
 """How long the forecast of a stop may take."""
 _TAKING_SEVERAL_TRANSITIONS: Final = (
-    "resources//clone[@multi_state='true']",
     "resources/bundle",
     "nodes/node[@type='remote']",
     "nodes/node[@shutdown='true']",
     ".//*[@managed='false']",
+    "resources//resource[@locked_to]",
 )
-"""The parts of a status that can delay a start until a promotion or a connection has succeeded, or a fence has freed it."""
+"""The parts of a status that can delay a start until a connection has succeeded, or a fence has freed it."""
+_TOO_SLOW: Final = "the scheduler's simulation did not reply within the time limit"
 _CLEANER: Final = 'trap "" HUP INT TERM; read -r _; rm -rf "$0" || rm -rf "$0"'
 """A script that deletes a folder once its input is closed. A tool that has outlived this process can spoil the first attempt."""
 
@@ -69,18 +70,24 @@ def forecast(state: State, deadline: Deadline, wanted: Collection[Role] | None =
     if lost and not events:  # A simulation would reconnect to a failed remote node.
         cib = deepcopy(cib)
         set_attribute(state_of(cib, lost), "standby", "on")
-    is_short = wanted is not None and not any(map(state.has, _TAKING_SEVERAL_TRANSITIONS))
     with _copy_of(cib) as file:
         for remaining in reversed(range(TRANSITIONS)):
             graph = _schedule(file, deadline, "--run", *events)
             outcome = Outcome(state, graph, _roles_after(state, graph, lost))
             is_last = not remaining or (graph.find("synapse/action_set/rsc_op") is None and not events)
-            if is_last or is_short or (wanted is not None and not outcome.without_node(wanted)):
+            if is_last or (wanted is not None and not (outcome.without_node(wanted) and _can_lead_further(state, graph))):
                 break
             _schedule(file, deadline, "--simulate", *events)
             file.with_name("result.xml").replace(file)
             state, events = State(state.cib, _status(file, deadline)), []
     return outcome
+
+
+def _can_lead_further(state: State, graph: Element) -> bool:
+    """Return whether a resource could get its node in the transition after this one."""
+    promotable = {role.resource for role in state.roles if role.promoted}
+    changing = (name_of(resource) for resource in graph.iterfind("synapse/action_set/rsc_op/primitive"))
+    return not promotable.isdisjoint(changing) or any(map(state.has, _TAKING_SEVERAL_TRANSITIONS))
 
 
 def of_stop(stopping: Collection[int], restarted: Collection[int] = ()) -> Forecast:
@@ -108,18 +115,6 @@ def of_stop(stopping: Collection[int], restarted: Collection[int] = ()) -> Forec
         blocked=[name for name in left if left[name] and name not in released],
         left_running=sorted({resource for resources in left.values() for resource in resources}),
     )
-
-
-def of_failure(node: str) -> Forecast:
-    """Predict the failure of a node."""
-    if (cib := tools.read_cib()) is None:
-        return Forecast(error="it does not respond")
-    deadline = Deadline(tools.SERVICE, STOP_SECONDS)
-    try:
-        before = state_in(cib, deadline)
-        return Forecast(before.roles, forecast(before, deadline, lost=node).roles)
-    except Failed as failure:
-        return Forecast(error=str(failure))
 
 
 def state_in(cib: Element, deadline: Deadline) -> State:
@@ -174,12 +169,12 @@ def _schedule(file: Path, deadline: Deadline, *options: str) -> Element:
     command = ("crm_simulate", "--quiet", f"--xml-file={file}", f"--save-output={result}", f"--save-graph={graph}", *options)
     status, output = run(*command, seconds=deadline.left())
     if status:
-        raise Failed(f"crm_simulate failed with status {status}: {cut(brief(output))}")
+        raise Failed(f"crm_simulate failed with status {status}: {cut(brief(output))}" if deadline.left() else _TOO_SLOW)
     return ElementTree.parse(graph).getroot()
 
 
 def _status(file: Path, deadline: Deadline) -> Element:
     monitor = tools.xml_of("env", f"CIB_file={file}", "crm_mon", "--output-as=xml", "--inactive", seconds=deadline.left())
     if monitor is None:
-        raise Failed("crm_mon cannot read a copy of the CIB")
+        raise Failed("crm_mon cannot read a copy of the CIB" if deadline.left() else _TOO_SLOW)
     return monitor

@@ -1,183 +1,172 @@
-"""Asks what Pacemaker would do about the loss of each node: could it fence the node, and would each resource find a place?
+"""Asks what Pacemaker would do about the loss of a node: could it fence the node, and would each resource find a place?
 
 The two questions are independent, because the scheduler assumes that a fence succeeds. Both assume that quorum is kept.
+
+One run of the scheduler shows which resources would run nowhere. Each of them is an obstacle, unless it is marked. Further runs
+only look for the cause. They lift the ``restrictions``, one kind after another, and the kind that gives a resource a place
+decides whether it is a finding. A bisection then finds the restrictions that matter, so that no other is named.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from copy import deepcopy
 from dataclasses import replace
-from shlex import quote
+from functools import cache, partial
 from typing import Final
-from xml.etree.ElementTree import Element
 
-from coroipc.errors import CorosyncError
 from coroipc.library import Deadline
-from corosyncctl.cluster.prediction import keys_from, voting_values
-from corosyncctl.guard import sbd as sbd_rules
-from corosyncctl.guard.facts import Dependents, Node, Role
-from corosyncctl.host import sbd
-from corosyncctl.pacemaker import fence_devices, outages, relaxed_cib, view
-from corosyncctl.pacemaker.cib import name_of, state_of
-from corosyncctl.pacemaker.forecast import forecast
-from corosyncctl.pacemaker.state import State
-from corosyncctl.pacemaker.workload import NodeLoss, Obstacle
+from corosyncctl.guard.facts import Dependents, Role
+from corosyncctl.guard.verdict import OUTAGE, NodeLoss, Obstacle
+from corosyncctl.pacemaker import fence_devices, restrictions, view
+from corosyncctl.pacemaker.forecast import Outcome, forecast
+from corosyncctl.pacemaker.restrictions import Kind, Restriction
+from corosyncctl.pacemaker.state import MARK, State
+from corosyncctl.pacemaker.workload import NO_PACEMAKER
 from corosyncctl.tool import Failed, listed
-from corosyncd import sbd_processes
-from libcmap import Cmap
 
 PARALLEL_NODES: Final = 4
 """For how many nodes the scheduler runs at once."""
-_MAINTENANCE: Final = Obstacle(
-    "Pacemaker is in maintenance mode, in which it recovers nothing",
-    "When the work is done, run: crm_attribute --name maintenance-mode --delete",
-)
+UNFENCED: Final = ("maintenance-mode", "fencing-disabled")
+"""The ids of the choices with which Pacemaker fences no node."""
+_QUIET: Final = (Kind.CHOICE, Kind.PASSING, Kind.NO_MEMBER)
+
+Lifted = tuple[Restriction, ...]
 
 
-def predict(state: State, deadline: Deadline) -> list[NodeLoss]:
-    """Predict the loss of each online cluster or remote node. The partition must have no unclean node. Raises Failed."""
-    cluster = _Cluster(state, deadline)
-    with ThreadPoolExecutor(PARALLEL_NODES) as pool:
-        return list(pool.map(cluster.loss_of, state.hosts))
+def predict(
+    state: State, deadline: Deadline, settling: Collection[str], nodes: Sequence[str], allowed_outages: Collection[str] = ()
+) -> list[NodeLoss]:
+    """Predict the loss of each of these online nodes. The partition must have no unclean node."""
+    found = [NodeLoss(name, state.id_of(name)) for name in nodes]
+    if not state.wanted_roles:  # Pacemaker fences no node while it has nothing to manage.
+        return found
+    with ThreadPoolExecutor(1) as asking, ThreadPoolExecutor(PARALLEL_NODES) as pool:  # Neither question delays the other.
+        fences = asking.map(partial(_fence, state, fence_devices.read(state), deadline), found)
+        if not state.maintenance and (state.has_fence_device or not state.is_fencing_enabled):  # Otherwise nothing starts.
+            roles = [replace(role, may_stop=role.may_stop or role.is_among(allowed_outages)) for role in state.wanted_roles]
+            roles = _without_parked(state, roles, settling, deadline)
+            found = list(pool.map(partial(_place, state, roles, settling, deadline), found))
+        return [
+            replace(loss, obstacles=[*fence.obstacles, *loss.obstacles], unknown=fence.unknown or loss.unknown)
+            for fence, loss in zip(fences, found, strict=True)
+        ]
 
 
-class _Cluster:
-    """One reading of Pacemaker's state."""
+def _fence(state: State, devices: Sequence[fence_devices.Device], deadline: Deadline, loss: NodeLoss) -> NodeLoss:
+    found = []
+    if state.maintenance:
+        remedy = "When the work is done, run: crm_attribute --name maintenance-mode --delete"
+        found.append(
+            Obstacle(UNFENCED[0], "Pacemaker is in maintenance mode, in which it recovers nothing", remedy, is_failure=False)
+        )
+    if not {*state.online_members} - {loss.name}:  # No resource has a place either, which says more.
+        return replace(loss, obstacles=found)
+    if not state.is_fencing_enabled:
+        name = Dependents(view.for_losses(state)).property_name("stonith-enabled")
+        reason = "fencing is disabled, so the resources of a node that hangs or is cut off can run twice"
+        remedy = f"Configure a fence device, then run: crm_attribute --name {name} --update true"
+        return replace(loss, obstacles=[*found, Obstacle(UNFENCED[1], reason, remedy, is_failure=False)])
+    try:
+        return replace(loss, obstacles=[*found, *filter(None, [fence_devices.obstacle(state, devices, loss.name, deadline)])])
+    except Failed as failure:
+        return replace(loss, obstacles=found, unknown=str(failure))
 
-    def __init__(self, state: State, deadline: Deadline) -> None:
-        self.state, self.cib, self.monitor, self.deadline = state, state.cib, state.monitor, deadline
-        self.view = view.of(state, idle=False, cache="")
-        self.dependents = Dependents(self.view)
-        self.roles = state.wanted_roles
-        self.devices = fence_devices.read(state)
-        self.has_watchdog = self.view.properties.get("have-watchdog") == "true"
-        self.own_sbd = self._own_sbd()
 
-    def _own_sbd(self) -> tuple[int, Node] | None:
-        """Return the guard's facts about this node, if its sbd is running. The other nodes are assumed to be set up alike."""
-        if not self.has_watchdog or sbd_processes.inquisitor() is None:
-            return None
-        try:
-            with Cmap(timeout=self.deadline.left()) as cmap:
-                keys, number = keys_from(voting_values(cmap)), cmap.get("runtime.votequorum.this_node_id")
-        except CorosyncError as error:
-            raise Failed(f"the daemon's timers could not be read: {error}") from None
-        if not isinstance(number, int) or number not in self.view.nodes:
-            return None
-        dependents = replace(self.dependents, sbd=sbd.read(self.deadline))
-        return number, Node(self.view.nodes[number].name, True, None, keys, dependents)
+def _without_parked(state: State, roles: Sequence[Role], settling: Collection[str], deadline: Deadline) -> list[Role]:
+    """Leave out the roles that are stopped even without any restriction. They wait for a disabled resource or a ticket."""
+    with suppress(Failed):  # The next forecast fails too, and says why.
+        if stopped := [role for role in roles if not role.nodes and not role.may_stop]:
+            parked = _forecast(state, stopped, "", deadline, tuple(restrictions.find(state, "", settling))).without_node(stopped)
+            return [role for role in roles if role not in parked]
+    return list(roles)
 
-    def loss_of(self, name: str) -> NodeLoss:
-        loss = NodeLoss(name, self.state.id_of(name))
-        if not self.roles:  # Pacemaker fences no node while it has nothing to manage.
-            return loss
-        if self.view.maintenance:
-            return replace(loss, obstacles=[_MAINTENANCE])
-        try:
-            loss = replace(loss, obstacles=list(self._fence_obstacles(name)))
-        except Failed as failure:
-            loss = replace(loss, unknown=str(failure))
-        if self.state.is_fencing_enabled and not self.state.has_fence_device:
-            return loss  # The scheduler would start nothing.
-        try:
-            return self._with_placement(loss)
-        except Failed as failure:
-            return replace(loss, unknown=str(failure))
 
-    def _fence_obstacles(self, name: str) -> Iterator[Obstacle]:
-        if not {*self.state.online_members} - {name}:  # No resource has a place either, which says more.
-            return
-        needs_watchdog = False
-        if self.state.is_fencing_enabled:
-            has_watchdog = self.has_watchdog and sbd_rules.is_assumed_to_reset(name, self.dependents)
-            if found := fence_devices.obstacle(self.state, self.devices, name, self.deadline, has_watchdog=has_watchdog):
-                yield found
-            elif has_watchdog:
-                needs_watchdog = bool(fence_devices.obstacle(self.state, self.devices, name, self.deadline, has_watchdog=False))
+def _forecast(state: State, roles: Collection[Role], lost: str, deadline: Deadline, lifted: Lifted) -> Outcome:
+    cib = deepcopy(state.cib)
+    for restriction in lifted:
+        restriction.lift(cib)
+    return forecast(State(cib, state.monitor), deadline, roles, lost)
+
+
+def _place(state: State, roles: Sequence[Role], settling: Collection[str], deadline: Deadline, loss: NodeLoss) -> NodeLoss:
+    required = [role for role in roles if not role.may_stop]
+    try:
+        outcome = forecast(state, deadline, required, loss.name)
+    except Failed as failure:
+        return replace(loss, unknown=str(failure))
+    before = {role.label: role.nodes for role in roles}
+    moves = {it.label: new for it in outcome.roles if (new := sorted({*it.nodes} - {*before.get(it.label, it.nodes)}))}
+    loss = replace(loss, tied=[role.label for role in outcome.without_node(roles) if role.may_stop and role.nodes], moves=moves)
+    if not (homeless := outcome.without_node(required)):
+        return loss
+    lifting = cache(partial(_forecast, state, homeless, loss.name, deadline))
+    for kind, own, causes in _explained(homeless, restrictions.find(state, loss.name, settling), lifting):
+        if kind is Kind.UNDECIDED:
+            loss = replace(loss, unknown=listed(cause.fact for cause in causes) or "an agent decides only after the loss")
         else:
-            setting = self.dependents.property_name("stonith-enabled")
-            yield Obstacle(
-                "fencing is disabled, so the resources of a node that hangs or is cut off can run twice",
-                f"Configure a fence device, then run: crm_attribute --name {setting} --update true",
-            )
-        for text in sbd_rules.failover_faults(*self.own_sbd, name, needs_watchdog=needs_watchdog) if self.own_sbd else ():
-            reason, _, remedy = text.partition(". ")
-            yield Obstacle(reason, f"{remedy}.")
-
-    def _with_placement(self, loss: NodeLoss) -> NodeLoss:
-        """Add the roles that would run nowhere, and tell the tied ones from the others as ``relaxed_cib`` describes."""
-        homeless = forecast(self.state, self.deadline, self.roles, loss.name).without_node(self.roles)
-        if not homeless:
-            return loss
-        with_failures = relaxed_cib.without_choices(self.state, loss.name)
-        tied = self._nowhere_in(relaxed_cib.without_failures(with_failures, self.state, loss.name), loss.name, homeless)
-        # A role that is stopped, and stays so in any case, waits for a disabled resource or a ticket.
-        loss = replace(loss, tied=[role.label for role in tied if role.nodes])
-        if not (stranded := [role for role in homeless if role not in tied]):
-            return loss
-        failed = self._nowhere_in(with_failures, loss.name, stranded)
-        found = [self._failure(loss.name, failed)] if failed else []
-        if others := [role for role in stranded if role not in failed]:
-            found.append(self._choice(loss.name, others))
-        return replace(loss, obstacles=[*loss.obstacles, *found], stranded=[role.label for role in stranded])
-
-    def _nowhere_in(self, cib: Element, name: str, roles: Sequence[Role]) -> list[Role]:
-        for node in self._offline():
-            state_of(cib, node).attrib.update(in_ccm="true", crmd="online", join="member", expected="member")
-        return forecast(State(cib, self.monitor), self.deadline, roles, name).without_node(roles)
-
-    def _offline(self) -> list[str]:
-        members = self.monitor.iterfind("nodes/node[@type='member']")
-        return [name for node in members if (name := node.get("name", "")) not in self.state.online_members]
-
-    def _failure(self, name: str, roles: Sequence[Role]) -> Obstacle:
-        devices = {device.name for device in self.devices}
-        recorded = relaxed_cib.recorded_failures(self.state)
-        failures = [failure for failure in recorded if failure.node != name and failure.resource not in devices]
-        failures = [failure for failure in failures if any(role.resource == failure.resource for role in roles)] or failures
-        facts = [*(failure.text for failure in failures), *outages.bad_attributes(self.cib), *outages.bad_health(self.state)]
-        remedy = "Repair the cause: crm_mon -1 --failcounts --show-node-attributes"
-        if failures:
-            remedy = f"Repair the cause of the failure, then run: crm_resource --cleanup --resource {quote(failures[0].resource)}"
-        return Obstacle(_stranded(name, roles, facts), remedy, is_failure=True)
-
-    def _choice(self, name: str, roles: Sequence[Role]) -> Obstacle:
-        """Describe roles that no failure keeps from a node. The facts need not all be causes."""
-        remedies = dict(self._restrictions(name, roles))
-        advice = "To see the scores of the nodes, run: crm_simulate --live-check --show-scores"
-        return Obstacle(_stranded(name, roles, list(remedies)), "\n".join(remedies.values()) or advice)
-
-    def _restrictions(self, lost_node: str, roles: Sequence[Role]) -> Iterator[tuple[str, str]]:
-        """Yield each fact that keeps resources off the other nodes, with its remedy."""
-        for name in self._offline():
-            yield f"Pacemaker is not running on {name}", f"Unless {name} only votes, run: corosyncctl start {quote(name)}"
-        for node in self.state.online.values():
-            name = node.get("name", "")
-            if name != lost_node and node.get("standby") == "true":
-                yield f"{name} is in standby", f"To end the standby, run: crm_standby --node {quote(name)} --delete"
-            if name != lost_node and node.get("shutdown") == "true":
-                yield f"Pacemaker is stopping on {name}", f"Once it has stopped, run: corosyncctl start {quote(name)}"
-            if name != lost_node and node.get("maintenance") == "true":
-                command = f"crm_attribute --node {quote(name)} --name maintenance --delete"
-                yield f"{name} is in maintenance", f"To end the maintenance, run: {command}"
-        bans = [ban for ban in self.monitor.iterfind("bans/ban") if ban.get("id", "").startswith("cli-")]
-        bans = [ban for ban in bans if ban.get("node") != lost_node]
-        for ban in [ban for ban in bans if any(role.is_among([ban.get("resource", "")]) for role in roles)] or bans:
-            resource = ban.get("resource", "")
-            remedy = f"If the ban is no longer wanted, run: crm_resource --clear --resource {quote(resource)}"
-            yield f"{resource} is banned from {ban.get('node')}", remedy
-        for location in self.cib.iterfind("configuration/constraints/rsc_location"):
-            if (constraint := location.get("id", "")).startswith(relaxed_cib.DRBD_FENCE):
-                remedy = f"If drbdadm status shows every replica UpToDate, delete the constraint {constraint}."
-                yield f"DRBD has fenced a replica of {location.get('rsc')}", remedy
-        unmanaged = set(map(name_of, self.monitor.iterfind("resources//resource[@managed='false']")))
-        if names := [role.resource for role in roles if role.resource in unmanaged]:
-            yield f"Pacemaker does not manage {listed(names)}", "When the work is done, remove is-managed=false or maintenance."
-        if any(role.promoted for role in roles):
-            yield "a promotion needs a replica with a promotion score", "If a replica is still catching up, wait for it."
+            obstacles = [*loss.obstacles, _obstacle(state, loss.name, own, kind, causes)]
+            loss = replace(loss, obstacles=obstacles, stranded=[*loss.stranded, *(role.label for role in own)])
+    return loss
 
 
-def _stranded(name: str, roles: Sequence[Role], facts: Sequence[str]) -> str:
-    text = f"without {name}, {listed(role.label for role in roles)} would run nowhere"
-    return f"{text} ({listed(facts, 3)})" if facts else text
+def _explained(
+    roles: list[Role], found: Sequence[Restriction], lifting: Callable[[Lifted], Outcome]
+) -> Iterator[tuple[Kind, list[Role], Lifted]]:
+    """Yield the roles that each kind of restriction explains, with their causes. The rest come last, as a setting without any."""
+    explained = []
+    with suppress(Failed):
+        for kind in sorted({restriction.kind for restriction in found}):
+            lifted = tuple(restriction for restriction in found if restriction.kind <= kind)
+            rest = lifting(lifted).without_node(roles) if roles else []
+            explained.append((kind, [role for role in roles if role not in rest], lifted))
+            roles = rest
+    for kind, own, lifted in (each for each in explained if each[1]):
+        causes: Lifted = ()
+        with suppress(Failed):
+            causes = _needed((), lifted, partial(_places, lifting, own))
+        yield kind, own, causes
+    if roles:
+        yield Kind.SETTING, roles, ()
+
+
+def _places(lifting: Callable[[Lifted], Outcome], roles: Collection[Role], lifted: Lifted) -> bool:
+    return not lifting(lifted).without_node(roles)
+
+
+def _needed(kept: Lifted, candidates: Lifted, suffice: Callable[[Lifted], bool]) -> Lifted:
+    """Return as few candidates as suffice together with the ``kept`` ones. All of them do, and none does not."""
+    if len(candidates) == 1:
+        return candidates
+    first, second = candidates[: len(candidates) // 2], candidates[len(candidates) // 2 :]
+    for half in (first, second):
+        if suffice(kept + half):
+            return _needed(kept, half, suffice)
+    first = _needed(kept + second, first, suffice)
+    return first + _needed(kept + first, second, suffice)
+
+
+def _obstacle(state: State, lost: str, roles: Sequence[Role], kind: Kind, causes: Lifted) -> Obstacle:
+    reason = f"without {lost}, {listed(role.label for role in roles)} would run nowhere"
+    if causes:
+        reason += f" ({listed((cause.fact for cause in causes), 3)})"
+    remedies = [cause.remedy for cause in causes] or ["To see what keeps it off the other nodes, run: crm_mon -1 --neg-locations"]
+    if kind is Kind.SETTING:
+        remedies.append(f"If it may stop with {lost}, mark it: {_marking(state, roles)}")
+    name = NO_PACEMAKER if kind is Kind.NO_PACEMAKER else OUTAGE
+    return Obstacle(name, reason, "\n".join(dict.fromkeys(remedies)), is_failure=kind not in _QUIET)
+
+
+def _marking(state: State, roles: Sequence[Role]) -> str:
+    """Return the command that marks these roles. It names a group only if that has no other member."""
+    stranded = {role.resource for role in roles}
+    others = {parent for role in state.roles if role.resource not in stranded for parent in role.parents}
+    names = (
+        next((it for it in role.parents if it not in others or role.resource not in state.primitives), role.resource)
+        for role in roles
+    )
+    references = "".join(f'<obj_ref id="{name}"/>' for name in dict.fromkeys(names))
+    tag = f'<configuration><tags><tag id="{MARK}">{references}</tag></tags></configuration>'
+    return f"cibadmin --modify --scope configuration --xml-text '{tag}'"

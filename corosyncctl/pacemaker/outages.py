@@ -76,34 +76,16 @@ def _outages(state: State, down: Collection[Role]) -> list[Outage]:
 def _faults(state: State, down: Collection[Role]) -> Iterator[str]:
     """Name the nodes that are offline or unhealthy, and the bad results of agents."""
     yield from (f"{name} is offline" for name in state.offline_members)  # A remote node is offline while it is disabled.
-    yield from bad_health(state)
+    yield from (f"the health of {name} is red" for name, node in state.online.items() if node.get("health") == "red")
     if abs(time.time() - (last_action(state.cib) or time.time())) <= SETTLE_SECONDS:
         return
-    yield from bad_attributes(state.cib)
-    for role in (role for role in down if role.promoted):
-        nodes = state.placement[role.resource]
-        attributes = (it for node in state.monitor.iterfind("node_attributes/node") if node.get("name") in nodes for it in node)
-        scores = (it.get("value", "-") for it in attributes if it.get("name", "").split(":")[0] == f"master-{role.resource}")
-        if all(score.startswith("-") for score in scores):
-            yield f"no running instance of {role.resource} has a promotion score"
-
-
-def bad_health(state: State) -> list[str]:
-    """Return a clause for each online node whose health is red."""
-    return [f"the health of {name} is red" for name, node in state.online.items() if node.get("health") == "red"]
-
-
-def tested_attributes(cib: Element) -> set[str]:
-    """Return the node attributes that location rules test."""
-    return {test.get("attribute", "") for test in cib.iterfind("configuration/constraints/rsc_location//expression")}
-
-
-def bad_attributes(cib: Element) -> Iterator[str]:
-    """Yield a clause for each tested attribute that an agent has set to 0, as ping does without connectivity."""
-    tested = tested_attributes(cib)
-    for state in cib.iterfind("status/node_state"):
-        zeros = (pair.get("name") for pair in state.iter("nvpair") if pair.get("value") == "0")
-        yield from (f"{name} is 0 on {state.get('uname')}" for name in zeros if name in tested)
+    tested = {test.get("attribute") for test in state.cib.iterfind("configuration/constraints/rsc_location//expression")}
+    for node in state.nodes:
+        zeros = (name for name, value in state.transient_attributes(node).items() if value == "0")  # As ping sets it.
+        yield from (f"{name} is 0 on {node}" for name in zeros if name in tested)
+    for name in (role.resource for role in down if role.promoted):
+        if not any(state.has_promotion_score(name, node) for node in state.placement[name]):
+            yield f"no running instance of {name} has a promotion score"
 
 
 def _bans(state: State, role: Role) -> list[str]:

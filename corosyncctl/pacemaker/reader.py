@@ -2,7 +2,11 @@
 
 from __future__ import annotations
 
+import os
+import pwd
 import time
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -13,9 +17,11 @@ from coroipc.errors import CorosyncError
 from coroipc.library import Deadline
 from corosyncctl.cluster.credentials import cut
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.pacemaker import controller, losses, outages, tools
-from corosyncctl.pacemaker.cib import last_action, state_of
-from corosyncctl.pacemaker.forecast import state_in
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.verdict import NodeLoss
+from corosyncctl.pacemaker import controller, losses, outages, restrictions, tools, view
+from corosyncctl.pacemaker.cib import is_true, last_action, state_of
+from corosyncctl.pacemaker.forecast import STOP_SECONDS, state_in
 from corosyncctl.pacemaker.state import State
 from corosyncctl.pacemaker.workload import Failover, UncleanNode, Workload
 from corosyncctl.tool import Failed, listed
@@ -57,26 +63,46 @@ def read(seconds: float = PATIENT_SECONDS) -> Workload:
         return Workload(unknown=too_late)
     if state is None or found.unknown:
         return found
-    outlook = _failover(state, deadline)  # It comes last, so that a slow forecast hides no present outage.
-    return replace(found, failover=outlook if deadline.left() else replace(outlook, losses=(), unknown=too_late))
+    return replace(found, failover=_failover(state, deadline))  # It comes last, so that a slow forecast hides no outage.
 
 
-def _failover(state: State, deadline: Deadline) -> Failover:
-    outlook = Failover(ignores_quorum=state.ignores_quorum)
+def loss_of(name: str, number: int, allowed_outages: Collection[str]) -> NodeLoss:
+    """Predict the loss of one node, with as much time as for a stop."""
+    if (state := tools.read_state()) is None:
+        return NodeLoss(name, number, unknown="it does not respond")
+    found = _failover(state, Deadline(tools.SERVICE, STOP_SECONDS), name, allowed_outages)
+    return next(iter(found.losses), NodeLoss(name, number, unknown=found.unknown))
+
+
+def _failover(live: State, deadline: Deadline, only: str = "", allowed_outages: Collection[str] = ()) -> Failover:
+    outlook = Failover(ignores_quorum=live.ignores_quorum, dependents=Dependents(view.for_losses(live)))
     try:
-        _require_settled(state)
-        state = state_in(state.cib, deadline)
-        _require_settled(state)
-        return replace(outlook, losses=losses.predict(state, deadline))
+        _require_predictable(live)
+        state = state_in(live.cib, deadline)
+        _require_predictable(state)
     except Failed as failure:
         return replace(outlook, unknown=str(failure))
+    state.monitor.extend(live.monitor.iterfind("fence_history"))  # The fencer keeps that, and not the CIB.
+    settling = restrictions.settling(state, _ring_formed(deadline) if state.offline_members else 0)
+    nodes = [name for name in state.hosts if only in (name, "")]
+    return replace(outlook, losses=losses.predict(state, deadline, settling, nodes, allowed_outages))
 
 
-def _require_settled(state: State) -> None:
+def _require_predictable(state: State) -> None:
+    # Every live CIB has dc-version, so its absence shows that the properties are hidden.
+    has_acls = is_true(state.properties.get("enable-acl", "")) or "dc-version" not in state.properties
+    if has_acls and os.geteuid() and not _is_hacluster():
+        raise Failed("Pacemaker's ACLs may hide a part of the CIB from this user")
     if state.unclean:
         raise Failed(f"Pacemaker has yet to fence {listed(state.unclean)}")
     if not state.may_act:
         raise Failed("Pacemaker has no quorum")
+
+
+def _is_hacluster() -> bool:
+    with suppress(KeyError):
+        return pwd.getpwnam("hacluster").pw_uid == os.geteuid()
+    return False
 
 
 def _examined(state: State, deadline: Deadline) -> Workload:

@@ -10,8 +10,10 @@ from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.credentials import cut
 from corosyncctl.guard.facts import Failure, Role
-from corosyncctl.pacemaker.cib import name_of, properties
+from corosyncctl.pacemaker.cib import name_of, pairs, properties, state_of
 
+MARK: Final = "allow-outage"
+"""The id of the tag that lists the resources that may be down while their node is. crmsh would warn of a meta-attribute."""
 _PROMOTED: Final = ("Promoted", "Master")
 _NEVER_PROMOTED: Final = ("unpromoted", "slave")
 """Target roles, in lower case because crm_mon repeats the administrator's spelling."""
@@ -74,6 +76,20 @@ class State:
         places = {each.get("id"): node for each in self.monitor.iter("resource") for node in nodes_of(each)}
         return {name: places[key] for name, node in self.nodes.items() if (key := node.get("id_as_resource", "")) in places}
 
+    def transient_attributes(self, node: str) -> dict[str, str]:
+        """Return the attributes that a node loses when its Pacemaker stops."""
+        return pairs(state_of(self.cib, node), "transient_attributes/instance_attributes")
+
+    def attributes(self, node: str) -> dict[str, str]:
+        """Return all of a node's attributes."""
+        entries = (entry for entry in self.cib.iterfind("configuration/nodes/node") if entry.get("uname") == node)
+        return next((pairs(entry, "instance_attributes") for entry in entries), {}) | self.transient_attributes(node)
+
+    def has_promotion_score(self, resource: str, node: str) -> bool:
+        """Return whether a resource's agent allows its promotion on a node."""
+        scores = (value for name, value in self.attributes(node).items() if name.partition(":")[0] == f"master-{resource}")
+        return any(not score.startswith("-") for score in scores)
+
     def fences(self, node: str) -> list[Element]:
         """Return a node's fences, the newest first. The action "on" is unfencing, which a healthy node gets when it joins."""
         events = (event for event in self.monitor.iter("fence_event") if event.get("action") != "on")
@@ -85,14 +101,15 @@ class State:
         if self._has_option("stop-all-resources", "true"):
             return []
         found: dict[tuple[str, bool], Role] = {}
+        marked = {each.get("id") for each in self.cib.iterfind(f"configuration/tags/tag[@id='{MARK}']/obj_ref")}
         for resource, parents in self.resources:
             if not is_enabled(resource):
                 continue
-            name, nodes = _role_name(resource, parents), _working_on(resource)
+            name, nodes, holders = _role_name(resource, parents), _working_on(resource), [name_of(each) for each in parents]
             for promoted in (False, True) if _may_promote(resource, parents) else (False,):
                 earlier = found[name, promoted].nodes if (name, promoted) in found else ()
                 added = nodes if not promoted or resource.get("role") in _PROMOTED else ()
-                found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), [name_of(each) for each in parents])
+                found[name, promoted] = Role(name, promoted, sorted((*earlier, *added)), holders, bool(marked & {name, *holders}))
         return list(found.values())
 
     @cached_property
@@ -139,13 +156,18 @@ class State:
     @cached_property
     def failures(self) -> list[Failure]:
         """The failed actions that have not been cleaned up."""
-        found = []
-        for failure in self.monitor.iterfind("failures/failure"):
-            action, node = failure.get("op_key") or failure.get("id", ""), failure.get("node", "")
-            resource = re.sub(r"(:\d+)?_(migrate_to|migrate_from|last_failure|[a-z-]+)_\d+$", "", action)
-            text = f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {_result(failure)}"
-            found.append(Failure(self.role_names.get(resource, resource), node, text))
-        return found
+        return [self._failure(failure) for failure in self.monitor.iterfind("failures/failure")]
+
+    @property
+    def failed_starts(self) -> list[Failure]:
+        """Those of them that were starts."""
+        return [self._failure(failure) for failure in self.monitor.iterfind("failures/failure[@task='start']")]
+
+    def _failure(self, failure: Element) -> Failure:
+        action, node = failure.get("op_key") or failure.get("id", ""), failure.get("node", "")
+        resource = re.sub(r"(:\d+)?_(migrate_to|migrate_from|last_failure|[a-z-]+)_\d+$", "", action)
+        text = f"{action} on {node} at {failure.get('last-rc-change', 'an unknown time')}: {_result(failure)}"
+        return Failure(self.role_names.get(resource, resource), node, text)
 
 
 def has_joined(node: Element) -> bool:

@@ -36,9 +36,16 @@ def of(state: State, idle: bool, cache: str) -> Pacemaker:
         roles=state.roles,
         failures=state.failures,
         guests=state.guests,
-        watchdog_nodes=watchdog_nodes(state),
+        watchdog_nodes=_watchdog_nodes(state),
         cache_unknown=not cache,
     )
+
+
+def for_losses(state: State) -> Pacemaker:
+    """Return only what the guard needs to judge the loss of a node. Other properties and attributes can hold secrets."""
+    nodes = {number: PacemakerNode(name, name in state.online) for name in state.nodes if (number := state.id_of(name))}
+    properties = {name: value for name, value in state.properties.items() if name.startswith(("stonith-", "fenc", "dc-version"))}
+    return Pacemaker(nodes, properties=properties, watchdog_nodes=_watchdog_nodes(state))
 
 
 def _node(state: State, name: str, number: int) -> PacemakerNode:
@@ -54,14 +61,14 @@ def _node(state: State, name: str, number: int) -> PacemakerNode:
         maintenance=node.get("maintenance") == "true",
         resources=int(node.get("resources_running", 0)),
         permanent=pairs(state.cib, f"configuration/nodes/node[@id='{number}']/instance_attributes"),
-        transient=pairs(state.cib, f"status/node_state[@id='{number}']/transient_attributes/instance_attributes"),
+        transient=state.transient_attributes(name),
         standby=node.get("standby") == "true",
         fences=sum(event.get("status") != "failed" for event in state.fences(name)),
         directories=[os.path.normpath(path) for each in active if (path := pairs(each, "instance_attributes").get("directory"))],
     )
 
 
-def watchdog_nodes(state: State) -> list[str]:
+def _watchdog_nodes(state: State) -> list[str]:
     """Return the nodes, in lower case, to which a fence_watchdog device limits self-fencing; none if all nodes do it.
 
     If the device is disabled, or its id is not "watchdog", the fencer uses its built-in one, which covers every node.

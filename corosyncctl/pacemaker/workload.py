@@ -4,6 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Final
+
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.verdict import NodeLoss
+
+NO_PACEMAKER: Final = "pacemaker-offline"
+"""The id of the obstacle that the only other place for a resource is a member whose Pacemaker is not running."""
+NO_FENCE: Final = "no-fence"
+"""The id of the obstacle that the other nodes cannot fence the lost one."""
 
 
 @dataclass(frozen=True)
@@ -47,39 +56,6 @@ class Outage:
 
 
 @dataclass(frozen=True)
-class Obstacle:
-    """A reason why the cluster would not survive the loss of a node."""
-
-    reason: str
-    """A clause."""
-    remedy: str
-    """One or more sentences."""
-    is_failure: bool = False
-    """Whether Pacemaker has recorded a failure. Anything else may be the administrator's choice."""
-
-
-@dataclass(frozen=True)
-class NodeLoss:
-    """What the loss of one node would do."""
-
-    name: str
-    id: int = 0
-    """The node id; 0 for a Pacemaker Remote node."""
-    obstacles: Sequence[Obstacle] = ()
-    stranded: Sequence[str] = ()
-    """The resources for which the scheduler would find no node, apart from the tied ones."""
-    tied: Sequence[str] = ()
-    """The resources that would stop because the location constraints allow them, or what they need, on no other node."""
-    unknown: str = ""
-    """Why a question has no answer, as a clause."""
-
-    @property
-    def verdict(self) -> str:
-        """One of "ready", "not ready" and "unknown". One obstacle decides, even if another question has no answer."""
-        return "not ready" if self.obstacles else "unknown" if self.unknown else "ready"
-
-
-@dataclass(frozen=True)
 class Failover:
     """Pacemaker's part in the loss of each node that is online in it."""
 
@@ -87,6 +63,8 @@ class Failover:
     ignores_quorum: bool = False
     unknown: str = ""
     """Why ``losses`` is empty, as a clause."""
+    dependents: Dependents | None = None
+    """The guard's facts about the node that was asked; None if 4.0.0 has asked it."""
 
 
 @dataclass(frozen=True)

@@ -12,7 +12,7 @@ from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.guard.facts import Forecast
 from corosyncctl.guard.pacemaker import stranded
 from corosyncctl.guard.steps import How, Stop
-from corosyncctl.guard.verdict import Harm, Verdict
+from corosyncctl.guard.verdict import OUTAGE, Verdict
 from corosyncctl.ssh import TargetHost
 from corosyncctl.stack import operations, resources
 from corosyncctl.stack.cluster import FOR_GUARD, Cluster
@@ -50,9 +50,9 @@ def wait_stoppable(cluster: Cluster, host: TargetHost, *, maintenance: bool) -> 
         if not earlier and (missing := cluster.resources.missing(views, instances=True)):
             return cluster.resources.reason_to_wait(views, missing, resources.describe(missing, views), patient=True)
         step = stop_of(cluster, [host], How.RESTART, maintenance=maintenance)
-        objections = cluster.judge([step]).objections
-        Verdict([objection for objection in objections if objection.harm is not Harm.OUTAGE]).enforce(force=force)
-        outage = "" if force else next((objection.text for objection in objections), "")
+        found = cluster.judge([step]).obstacles
+        Verdict([each for each in found if each.id != OUTAGE]).enforce(force=force)
+        outage = "" if force else next((each.text for each in found), "")
         return cluster.resources.reason_to_wait(views, stranded(step) if outage else (), outage, patient=True)
 
     cluster.wait("guard", [host], "may stop", obstacle, seconds=PACEMAKER_SECONDS, watched=cluster.stacks, request=FOR_GUARD)

@@ -11,7 +11,7 @@ from corosyncctl import terminal
 from corosyncctl.agent.protocol import HostFailure, Message
 from corosyncctl.change.command import Halted
 from corosyncctl.cluster.snapshot import VOTING, Snapshot
-from corosyncctl.guard.pacemaker import stranded
+from corosyncctl.guard.pacemaker import lost
 from corosyncctl.guard.steps import How, Stop
 from corosyncctl.guard.verdict import Refused
 from corosyncctl.ssh import TargetHost
@@ -108,7 +108,8 @@ def _verify_takeover(cluster: Cluster, step: Stop, already_lost: Collection[str]
     regardless = cluster.session.force and step.how is How.STOP
     in_maintenance = any(view.maintenance for view in cluster.pacemakers.values())
     if step.forecast and survivors and not (regardless or in_maintenance):
-        foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stranded(step))]
+        stopping = (*lost(step.forecast.before, step.forecast.after), *(role for role in step.forecast.before if role.may_stop))
+        foreseen = [*step.allowed_outages, *step.forecast.left_running, *(role.resource for role in stopping)]
         checks.verify_resources(cluster, but=[*foreseen, *already_lost], instances=False, seen_by=survivors)
     cluster.reinspect(FOR_GUARD)  # Moving the resources may have taken minutes.
     cluster.judge([replace(step, forecast=None)]).enforce(force=cluster.session.force)

@@ -50,7 +50,7 @@ def _load(view: Pacemaker, host: TargetHost, allowed_outages: Collection[str]) -
     places = {name, *(guest for guest, node in view.guests.items() if node == name)}
     roles = [role for role in view.roles if places.intersection(role.nodes)]
     # A resource that is tied to its node stops once in any order.
-    movable = [role for role in roles if not role.is_among(allowed_outages)]
+    movable = [role for role in roles if not role.may_stop and not role.is_among(allowed_outages)]
     return _Load(
         promoted=sum(role.promoted for role in movable),
         single=sum(places.issuperset(role.nodes) for role in movable),

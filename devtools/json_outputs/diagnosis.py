@@ -124,12 +124,14 @@ class Resources(TypedDict):
 class Obstacle(TypedDict):
     """A reason why the cluster would not survive the loss of a node."""
 
+    id: str
+    """The rule that has found it, such as `quorum`, `no-fence` or `outage`. Later releases may add others."""
     reason: str
     """A human-readable description."""
     remedy: str
     """The recommended action."""
     is_failure: bool
-    """Whether Pacemaker has recorded a failure. Anything else may be a choice."""
+    """Whether it is reported as `failover-at-risk`."""
 
 
 class NodeLoss(TypedDict):
@@ -146,7 +148,7 @@ class NodeLoss(TypedDict):
     stranded: list[str]
     """The resources for which the scheduler would find no node, apart from the tied ones."""
     tied: list[str]
-    """The resources that the location constraints tie to this node."""
+    """The resources that would stop, and are marked with the tag `allow-outage`."""
     unknown: str | None
     """Why a question has no answer; null if all have one."""
 

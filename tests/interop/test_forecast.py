@@ -50,18 +50,17 @@ def running(tmp_path):
     return start
 
 
-def outcome(cib, killed=False, **options):
+def outcome(cib, **options):
     with patch.object(tools, "read_cib", lambda: cib):
-        result = forecast.of_failure("a") if killed else forecast.of_stop([1], **options)
+        result = forecast.of_stop([1], **options)
     assert not result.error
     assert any("a" in role.nodes for role in result.before)
-    return [role.label for role in lost(result.before, result.after)], [*result.blocked], [*result.left_running]
+    return [role.label for role in lost(result.before, result.after)], result.blocked, result.left_running
 
 
-@pytest.mark.parametrize("killed", [False, True])
 @pytest.mark.parametrize("resources", [GROUP, f'<clone id="c">{GROUP}</clone>', BUNDLE], ids=["group", "clone", "bundle"])
-def test_ordinary_resources_and_a_pinned_fence_device_are_no_obstacle(running, resources, killed):
-    assert outcome(running(resources), killed=killed) == ([], [], [])
+def test_ordinary_resources_and_a_pinned_fence_device_are_no_obstacle(running, resources):
+    assert outcome(running(resources)) == ([], [], [])
 
 
 def test_a_banned_resource_is_stranded_unless_it_is_disabled(running):

@@ -1,23 +1,27 @@
 """What Pacemaker would do about the loss of node a, in states from the distribution's scheduler. No daemon runs."""
 
+import os
 import subprocess
-from contextlib import nullcontext
+import time
 from xml.etree import ElementTree
 
 import pytest
 
 from coroipc.library import Deadline
-from corosyncctl.guard.facts import Role, Sbd
+from corosyncctl.guard import pacemaker as guard
+from corosyncctl.guard.facts import Role
+from corosyncctl.guard.steps import How, Stop
 from corosyncctl.pacemaker import fencer, forecast, losses, reader, tools
 from corosyncctl.pacemaker.cib import set_attribute
 from corosyncctl.pacemaker.state import State
+from corosyncctl.tool import Failed
 from tests.interop.cib_parts import ban, clone, pairs, primitive, rule
 
 pytestmark = pytest.mark.interop
 
 CIB = """<cib validate-with="pacemaker-3.5" admin_epoch="0" epoch="1" num_updates="0" have-quorum="1" dc-uuid="1"
 crm_feature_set="3.3.0"><configuration><crm_config><cluster_property_set id="options">{properties}</cluster_property_set>
-</crm_config><nodes>{nodes}</nodes><resources>{resources}</resources><constraints>{constraints}</constraints>{topology}
+</crm_config><nodes>{nodes}</nodes><resources>{resources}</resources><constraints>{constraints}</constraints>{topology}{tags}
 </configuration><status/></cib>"""
 
 
@@ -29,6 +33,11 @@ def device(name="power", meta=None, **parameters):
 
 def prefer(name, node, score=100):
     return f'<rsc_location id="prefer-{name}-{node}" rsc="{name}" node="{node}" score="{score}"/>'
+
+
+def marked(*names):
+    references = "".join(f'<obj_ref id="{name}"/>' for name in names)
+    return f'<tags><tag id="allow-outage">{references}</tag></tags>'
 
 
 def levels(*devices, target='target="a"'):
@@ -48,6 +57,20 @@ ONLY_ON_A = rule('<expression id="e" attribute="#uname" operation="ne" value="a"
 DRBD_FENCE = ONLY_ON_A.replace('"rule" rsc="web"><rule', '"drbd-fence-by-handler-r0-all" rsc="all"><rule role="Master"')
 OPT_IN = {"symmetric-cluster": "false"}
 WATCHDOG = {"have-watchdog": "true", "stonith-watchdog-timeout": "30"}
+SCORES = {"a": {"master-db": "9"}, "b": {"master-db": "5"}}
+UNSCORED = {"a": {"master-db": "9"}, "b": {"master-db": "-INFINITY"}}
+AZURE = """<rsc_location id="health" rsc-pattern="!health-.*"><rule id="scored" score-attribute="#health-azure">
+<expression id="everywhere" attribute="#uname" operation="defined"/></rule></rsc_location>"""
+HEALTHY = {"#health-azure": "0"}
+CUSTOM = {"node-health-strategy": "custom"}
+ASYNC = REPLICAS.replace(
+    'provider="pacemaker" type="Stateful">',
+    """provider="heartbeat" type="pgsql">
+<instance_attributes id="pg"><nvpair id="mode" name="rep_mode" value="async"/><nvpair id="list" name="node_list" value="a b c"/>
+</instance_attributes>""",
+)
+STREAMING = {"a": {"master-db": "9"}} | {node: {"db-data-status": "STREAMING|ASYNC"} for node in "bc"}
+PING = device("ping", check="none").replace("fence_x", "fence_heuristics_ping")
 STANDBY = {"b": {"standby": "on"}}
 
 
@@ -55,7 +78,8 @@ STANDBY = {"b": {"standby": "on"}}
 def predict(tmp_path, monkeypatch):
     """Return a function that starts a simulated cluster, changes it, and predicts the loss of each node.
 
-    ``attributes`` are transient, by node. ``failed`` has the resources that have failed to start, by node.
+    ``attributes`` are transient, by node. ``failed`` has the resources that have failed to start, by node. The last
+    action is ``age`` seconds old, and ``fences`` has the results of a's fences, the newest first.
     """
 
     def simulate(resources=WEB, constraints=HOME, devices=POWER, *, nodes="ab", properties=None, attributes=None, **changes):
@@ -74,6 +98,7 @@ def predict(tmp_path, monkeypatch):
             resources=devices + resources,
             constraints=constraints,
             topology=changes.get("topology", ""),
+            tags=changes.get("tags", ""),
         )
         file.write_text(text)
         run(*(f"--node-up={name}" for name in nodes), *(f"--op-inject={result}" for result in changes.get("probes", ())))
@@ -90,6 +115,8 @@ def predict(tmp_path, monkeypatch):
             state = cib.find(f"status/node_state[@uname='{node}']")
             state.attrib.update(crmd="offline", join="down", expected="down")
             state[:] = []
+        for node in changes.get("missing", ""):
+            cib.find(f"status/node_state[@uname='{node}']").set("in_ccm", "false")
         for path, name, value in changes.get("later", ()):
             block = ElementTree.fromstring(pairs("meta", "later", **{name: value}))
             block.tag = "cluster_property_set" if path == "crm_config" else block.tag
@@ -98,7 +125,12 @@ def predict(tmp_path, monkeypatch):
         for _ in range(changes.get("transitions", 2)):
             run()
         cib = ElementTree.parse(file).getroot()
+        for action in cib.iter("lrm_rsc_op"):
+            action.set("last-rc-change", str(int(time.time()) - changes.get("age", 3600)))
         monitor = forecast.state_in(cib, Deadline("test", 60)).monitor
+        history = ElementTree.SubElement(monitor, "fence_history")
+        for status in changes.get("fences", ()):
+            ElementTree.SubElement(history, "fence_event", target="a", action="reboot", status=status, completed="noon")
         monkeypatch.setattr(tools, "read_monitor", lambda _: monitor)
         monkeypatch.setattr(tools, "read_cib", lambda _: cib)
         monkeypatch.setattr(tools, "is_idle", lambda *_: False)
@@ -114,14 +146,14 @@ def loss_of(found, name="a"):
     return next(loss for loss in found.failover.losses if loss.name == name)
 
 
-def case(name, *expected, quick=False, **options):
-    return pytest.param(*expected, options, id=name, marks=[] if quick else [pytest.mark.extensive])
+def case(name, *expected, **options):
+    return pytest.param(*expected, options, id=name)
 
 
 @pytest.mark.parametrize(
     "options",
     [
-        case("plain", quick=True),
+        case("plain"),
         case("group", resources=f'<group id="g">{DB}{WEB}</group>'),
         case("clone", resources=WEB + clone(DB)),
         case("follower-of-a-primary", resources=WEB + REPLICAS, constraints=WITH_PRIMARY,
@@ -145,90 +177,138 @@ def case(name, *expected, quick=False, **options):
         case("sbd-disk", devices=device().replace("fence_x", "fence_sbd")),
         case("watchdog", devices="", properties=WATCHDOG),
         case("second-level", topology=levels("absent", "power")),
+        case("level-with-a-condition", devices=PING + POWER, topology=levels("ping,power")),
+        case("device-before-the-watchdog", properties=WATCHDOG, topology=levels("power", "watchdog")),
+        case("watchdog-beside-a-device-that-no-other-node-may-use", properties=WATCHDOG, constraints=HOME + ban("power", "b")),
+        case("failed-fence-that-has-since-succeeded", fences=["pending", "success", "failed"]),
+        case("health-rule", resources=REPLICAS, constraints=AZURE, properties=CUSTOM,
+             attributes={node: HEALTHY | SCORES[node] for node in "ab"}),
         case("opt-in", properties=OPT_IN, constraints="".join(prefer(name, node) for name in ("web", "power") for node in "ab")),
     ],
 )  # fmt: skip
 def test_an_ordinary_cluster_is_ready(predict, options):
-    losses = predict(**options).failover.losses
-    assert len(losses) >= 2
-    assert {(loss.verdict, *loss.tied) for loss in losses} == {("ready",)}, losses
+    found = predict(**options).failover.losses
+    assert len(found) >= 2
+    assert {(loss.verdict, *loss.tied) for loss in found} == {("ready",)}, found
 
 
 @pytest.mark.parametrize(
     ("reason", "options"),
     [
-        case("standby", "without a, web would run nowhere (b is in standby)", attributes=STANDBY, quick=True),
+        case("standby", "without a, web would run nowhere (b is in standby)", attributes=STANDBY),
         case("leftover-ban", "web would run nowhere (web is banned from b)", constraints=ban("web", "b", "cli-ban")),
         case("banned-group", "db and web would run nowhere (g is banned from b)",
              resources=f'<group id="g">{DB}{WEB}</group>', constraints=ban("g", "b", "cli-ban")),
         case("spare-in-maintenance", "(b is in maintenance)", attributes={"b": {"maintenance": "true"}}),
-        case("spare-shutting-down", "(Pacemaker is stopping on b)", attributes={"b": {"shutdown": "1700000000"}}),
-        case("spare-without-pacemaker", "web would run nowhere (Pacemaker is not running on b)", without_pacemaker="b"),
         case("unmanaged", "(Pacemaker does not manage web)", later=[("primitive[@id='web']", "is_managed", "false")]),
-        case("replica-without-a-score", "db (promoted) would run nowhere", resources=REPLICAS, constraints="",
-             attributes={"a": {"master-db": "9"}}),
-        case("outdated-drbd-peer", "(DRBD has fenced a replica of all", resources=REPLICAS, constraints=DRBD_FENCE,
-             attributes={"a": {"master-db": "9"}, "b": {"master-db": "5"}}),
-        case("anti-colocation", "would run nowhere", resources=WEB + DB, constraints=HOME + WITH_WEB.replace('"INF', '"-INF')),
         case("resource-between-two-nodes", "web would run nowhere (b is in standby)", constraints=prefer("web", "b"),
              attributes=STANDBY, transitions=0),
+        case("standby-of-a-replica-and-a-gateway-test", "db (promoted) would run nowhere (b is in standby)",
+             resources=WEB + REPLICAS, constraints=WITH_PRIMARY + NO_PING,
+             attributes={"a": {"master-db": "9", "pingd": "1"}, "b": {"master-db": "-INFINITY", "standby": "on"}}),
+        case("standby-beside-a-ban-that-is-no-cause", "web would run nowhere (b is in standby)", attributes=STANDBY,
+             resources=WEB + DB, constraints=HOME + ban("db", "b", "cli-ban"), tags=marked("db")),
+        case("standby-and-ban", "(b is in standby and web is banned from b)", attributes=STANDBY,
+             constraints=ban("web", "b", "cli-ban")),
+        case("standby-under-a-health-rule", "(b is in standby)", constraints=HOME + AZURE, properties=CUSTOM,
+             attributes={"a": HEALTHY, "b": HEALTHY | STANDBY["b"]}),
         case("maintenance-mode", "maintenance mode", later=[("crm_config", "maintenance_mode", "true")]),
         case("fencing-disabled", "fencing is disabled", properties={"stonith-enabled": "false"}),
+        case("spare-shutting-down", "(Pacemaker is stopping on b)", attributes={"b": {"shutdown": "1700000000"}}),
+        case("spare-missing-from-the-ring", "(Pacemaker is not running on b)", without_pacemaker="b", missing="b"),
+        case("replica-that-has-just-started", "(db has no promotion score on b)", resources=REPLICAS, constraints="",
+             attributes=UNSCORED, age=0),
+    ],
+)  # fmt: skip
+def test_a_choice_or_a_passing_state_is_an_obstacle_but_no_failure(predict, reason, options):
+    loss = loss_of(predict(**options))
+    assert [(reason in obstacle.reason, obstacle.is_failure) for obstacle in loss.obstacles] == [(True, False)], loss
+
+
+@pytest.mark.parametrize(
+    ("reason", "options"),
+    [
+        case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}),
+        case("failed-start-beside-a-standby", "(b is in standby and web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
+        case("software-missing-on-the-spare", "(the probe of web on b failed: not installed)", probes=["web_monitor_0@b=5"]),
+        case("file-missing-on-the-spare", "(the probe of web on b failed: invalid parameter)", probes=["web_monitor_0@b=2"]),
+        case("red-spare", "(#health-disk is red on b)", attributes={"b": {"#health-disk": "red"}}),
+        case("spare-without-a-gateway", "(pingd is 0 on b)", constraints=NO_PING,
+             attributes={"a": {"pingd": "1"}, "b": {"pingd": "0"}}),
+        case("spare-without-an-attribute", "(b lacks the attribute role)", attributes={"a": {"role": "web"}},
+             constraints=rule('<expression id="e" attribute="role" operation="ne" value="web"/>')),
+        case("spare-without-pacemaker", "web would run nowhere (Pacemaker is not running on b)", without_pacemaker="b"),
+        case("replica-without-a-score", "db (promoted) would run nowhere (db has no promotion score on b)", resources=REPLICAS,
+             constraints="", attributes=UNSCORED),
+        case("replica-without-a-score-beside-a-voter", "nowhere (db has no promotion score on b)", resources=REPLICAS,
+             constraints="", attributes=UNSCORED, nodes="abc", without_pacemaker="c"),
+        case("replica-without-a-score-under-a-health-rule", "(db has no promotion score on b)", resources=REPLICAS,
+             constraints=AZURE, properties=CUSTOM, attributes={node: HEALTHY | UNSCORED[node] for node in "ab"}),
+        case("disconnected-asynchronous-replicas", "(db has no promotion score on b and c)", resources=ASYNC, constraints="",
+             nodes="abc", attributes={"a": {"master-db": "9"}, "b": {"db-data-status": "DISCONNECT"}}),
+        case("outdated-drbd-peer", "(DRBD has fenced a replica of all)", resources=REPLICAS, constraints=DRBD_FENCE,
+             attributes=SCORES),
         case("no-device", "a has no fence device", devices=""),
-        case("misspelt-host", "a has no fence device", devices=device(list="a.example.org b"), quick=True),
+        case("misspelt-host", "a has no fence device", devices=device(list="a.example.org b")),
         case("host-that-the-agent-omits", "a has no fence device", devices=device(), fencer={"b": ["power"], "": ["power"]}),
         case("disabled-device", "a has no fence device", devices=device(list="a", meta={"target_role": "Stopped"})
              + device("other", list="b")),
+        case("agent-that-only-pings", "a has no fence device", devices=PING),
+        case("agent-that-waits-for-a-human", "a has no fence device", devices=POWER.replace("fence_x", "meatware")),
         case("watchdog-without-a-timeout", "a has no fence device", devices="", properties={"have-watchdog": "true"}),
         case("device-banned-from-the-spare", "no other node may use power", constraints=HOME + ban("power", "b")),
         case("device-not-opted-in", "no other node may use power", properties=OPT_IN,
              constraints=HOME + prefer("web", "b", 1) + prefer("power", "a")),
         case("incomplete-level", "no fencing level of a", topology=levels("power,absent", target='target-pattern="^a"')),
+        case("level-with-only-a-condition", "no fencing level of a", devices=PING + POWER, topology=levels("ping")),
         case("level-without-the-watchdog", "no fencing level of a", topology=levels("absent"), properties=WATCHDOG),
-    ],
-)  # fmt: skip
-def test_a_choice_is_an_obstacle_but_no_failure(predict, reason, options):
-    loss = loss_of(predict(**options))
-    assert [(reason in obstacle.reason, obstacle.is_failure) for obstacle in loss.obstacles] == [(True, False)], loss
-    assert not loss.tied
-
-
-@pytest.mark.parametrize(
-    ("reason", "options"),
-    [
-        case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}, quick=True),
-        case("failed-start-beside-a-standby", "(web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
-        case("software-missing-on-the-spare", "(the probe of web on b failed: not installed)", probes=["web_monitor_0@b=5"]),
-        case("file-missing-on-the-spare", "(the probe of web on b failed: invalid parameter)", probes=["web_monitor_0@b=2"]),
         case("failed-device", "no other node can fence a, so its resources would not move (power_start_0 on b",
              failed={"b": "power"}),
         case("failed-device-without-a-list", "(power_start_0 on b", devices=device(), failed={"b": "power"}, fencer={}),
         case("failed-device-behind-kdump", "(power_start_0 on b", failed={"b": "power"}, topology=levels("dump", "power"),
              devices=device("dump", list="a b").replace("fence_x", "fence_kdump") + POWER),
-        case("red-spare", "(the health of b is red)", attributes={"b": {"#health-disk": "red"}}),
-        case("spare-without-a-gateway", "(pingd is 0 on b)", constraints=NO_PING,
-             attributes={"a": {"pingd": "1"}, "b": {"pingd": "0"}}),
+        case("failed-device-before-the-watchdog", "(power_start_0 on b", failed={"b": "power"}, properties=WATCHDOG),
+        case("failed-device-before-the-watchdog's-level", "(power_start_0 on b", failed={"b": "power"}, properties=WATCHDOG,
+             topology=levels("power", "watchdog")),
+        case("untried-device-beside-a-failed-one", "b has not tried fa", devices=device("fa", list="a") + device("fb", list="b"),
+             constraints=HOME + prefer("fa", "a"), failed={"b": "fb"}),
+        case("failed-fence", "the last attempt to fence a has failed", fences=["pending", "failed", "success"]),
     ],
 )  # fmt: skip
-def test_a_recorded_failure_that_stands_in_the_way_is_marked(predict, reason, options):
+def test_any_other_obstacle_is_a_failure(predict, reason, options):
     loss = loss_of(predict(**options))
     assert [(reason in obstacle.reason, obstacle.is_failure) for obstacle in loss.obstacles] == [(True, True)], loss
 
 
+def test_bad_health_is_named_and_the_fence_device_is_not_blamed(predict):
+    attributes = {"a": HEALTHY, "b": {"#health-azure": "-1000000"}}
+    (obstacle,) = loss_of(predict(constraints=HOME + AZURE, properties=CUSTOM, attributes=attributes)).obstacles
+    assert (obstacle.reason, obstacle.is_failure) == ("without a, web would run nowhere (#health-azure is -1000000 on b)", True)
+
+
 @pytest.mark.parametrize(
-    ("tied", "options"),
+    ("stranded", "options"),
     [
-        case("constraint", ["web"], constraints=ban("web", "b"), quick=True),
-        case("rule", ["web"], constraints=ONLY_ON_A),
+        case("constraint", ["web"], constraints=ban("web", "b")),
         case("not-installed-where-banned", ["web"], constraints=ONLY_ON_A, probes=["web_monitor_0@b=5"]),
         case("opt-in", ["web"], properties=OPT_IN, constraints=HOME + prefer("power", "b")),
         case("follower", ["web", "db"], resources=WEB + DB, constraints=ONLY_ON_A + WITH_WEB),
+        case("end-of-a-group", ["web"], resources=f'<group id="g">{DB}{WEB}</group>', constraints=ONLY_ON_A),
         case("beside-a-standby", ["web"], constraints=ONLY_ON_A, attributes=STANDBY),
+        case("test-database-that-gives-way", ["db"], resources=WEB + DB, constraints=HOME + WITH_WEB.replace('"INF', '"-INF')),
     ],
 )
-def test_a_tied_resource_is_only_listed(predict, tied, options):
+def test_a_pinned_resource_is_a_failure_until_the_remedy_has_marked_it(predict, tmp_path, monkeypatch, stranded, options):
     loss = loss_of(predict(**options))
-    assert (loss.verdict, loss.tied) == ("ready", tied)
+    (obstacle,) = loss.obstacles
+    assert (obstacle.reason, obstacle.is_failure) == (f"without a, {' and '.join(stranded)} would run nowhere", True)
+    file = tmp_path / "cib.xml"
+    command = obstacle.remedy.partition("mark it: ")[2]
+    subprocess.run(command, shell=True, check=True, env=os.environ | {"CIB_file": str(file)})
+    monkeypatch.setattr(tools, "read_cib", lambda *_: ElementTree.parse(file).getroot())
+    loss = loss_of(reader.read())
+    assert (loss.verdict, loss.tied) == ("ready", stranded)
+    assert not guard.stranded(Stop([1], How.STOP, forecast.of_stop([1])))
 
 
 def test_a_stop_of_one_instance_leaves_the_others_on_its_node():
@@ -241,13 +321,19 @@ def test_a_stop_of_one_instance_leaves_the_others_on_its_node():
     assert [role.nodes for role in forecast._roles_after(state, ElementTree.fromstring(graph), "a")] == [["b"], []]
 
 
-@pytest.mark.extensive
-def test_a_tied_resource_hides_no_other(predict):
-    loss = loss_of(predict(WEB + DB, ONLY_ON_A + ban("db", "b", "cli-ban")))
+def test_a_marked_resource_hides_no_other(predict):
+    loss = loss_of(predict(WEB + DB, ONLY_ON_A + ban("db", "b", "cli-ban"), tags=marked("web")))
     assert (loss.verdict, loss.stranded, loss.tied) == ("not ready", ["db"], ["web"])
 
 
-@pytest.mark.extensive
+def test_a_resource_that_could_not_start_again_is_stranded(predict):
+    order = '<rsc_order id="after" first="db" then="web" symmetrical="false"/>'
+    found = predict(WEB + DB, HOME + order, later=[("primitive[@id='db']", "target_role", "Stopped")])
+    assert [(obstacle.reason, obstacle.is_failure) for obstacle in loss_of(found).obstacles] == [
+        ("without a, web would run nowhere", True)
+    ]
+
+
 def test_a_remote_node_needs_a_fence_device_and_a_place_for_its_resources(predict):
     loss = loss_of(predict(WEB + REMOTE, ban("web", "ab", "cli-ban"), device(list="a b"), remote="r"), "r")
     assert (loss.id, loss.stranded) == (0, ["web"])
@@ -258,53 +344,51 @@ def test_a_remote_node_needs_a_fence_device_and_a_place_for_its_resources(predic
     ("reason", "options"),
     [
         case("device-of-another-node", "power has no pcmk_host_list", devices=device(), fencer={}),
-        case("untried-device-beside-a-failed-one", "has not tried", devices=device("fa", list="a") + device("fb", list="b"),
-             constraints=HOME + prefer("fa", "a"), failed={"b": "fb"}),
+        case("asynchronous-replicas", "chooses a replica only once the primary is gone", resources=WEB + ASYNC,
+             constraints=WITH_PRIMARY, nodes="abc", attributes=STREAMING),
+        case("attribute-of-the-primary", "a rule tests db-status", resources=WEB + REPLICAS,
+             constraints=rule('<expression id="e" attribute="db-status" operation="ne" value="PRI"/>'),
+             attributes={"a": SCORES["a"] | {"db-status": "PRI"}, "b": SCORES["b"] | {"db-status": "HS:sync"}}),
     ],
 )  # fmt: skip
-def test_a_fence_that_the_facts_leave_open_is_unknown(predict, reason, options):
+def test_what_the_facts_leave_open_is_unknown(predict, reason, options):
     loss = loss_of(predict(**options))
-    assert (loss.verdict, reason in loss.unknown) == ("unknown", True)
+    assert (loss.verdict, reason in loss.unknown) == ("unknown", True), loss
 
 
 @pytest.mark.parametrize(
-    ("reason", "options"),
-    [
-        case("as-in-the-guide", ""),
-        case("beside-a-power-fence", "", devices=POWER, sbd=Sbd(timeout=5), changes={"fence-reaction": "stop"}),
-        case("two-node", "sbd resets the node that outlives the other", devices=POWER, keys={"quorum.two_node": 1}),
-        case("no-panic", "fence-reaction is not panic", changes={"fence-reaction": "stop"}),
-        case("misnamed", "sbd looks for the node host instead of a", sbd=Sbd(timeout=35, name="host")),
-        case("impatient-pacemaker", "Pacemaker assumes a reset after 36 s", changes={"stonith-watchdog-timeout": "36"}),
-        case("short-request", "a fence can time out after 60 s", changes={"stonith-timeout": "60"}),
-    ],
+    ("properties", "is_known"), [({}, False), ({"enable-acl": "true", "dc-version": "2"}, False), ({"dc-version": "2"}, True)]
 )
-def test_a_watchdog_must_obey_the_rules_of_the_guard(predict, monkeypatch, reason, options):
-    monkeypatch.setattr(losses.sbd_processes, "inquisitor", lambda: 1)
-    monkeypatch.setattr(losses.sbd, "read", lambda _: options.get("sbd", Sbd(timeout=35, name="a")))
-    monkeypatch.setattr(losses, "Cmap", lambda timeout: nullcontext({"runtime.votequorum.this_node_id": 1}))
-    monkeypatch.setattr(losses, "voting_values", lambda _: options.get("keys", {}))
-    properties = WATCHDOG | {"stonith-watchdog-timeout": "90", "stonith-timeout": "90", "fence-reaction": "panic"}
-    loss = loss_of(predict(devices=options.get("devices", ""), properties=properties | options.get("changes", {})))
-    assert [reason in obstacle.reason for obstacle in loss.obstacles] == ([True] if reason else []), loss
+def test_a_cib_that_acls_may_have_filtered_gives_no_verdict(predict, monkeypatch, properties, is_known):
+    monkeypatch.setattr(reader.os, "geteuid", lambda: 4242)
+    found = predict(properties=properties).failover
+    assert (bool(found.losses), "ACLs" in found.unknown) == (is_known, not is_known)
 
 
-@pytest.mark.extensive
-def test_a_hung_forecast_is_unknown_and_hides_no_resource(predict, monkeypatch):
+def test_a_hung_forecast_costs_only_its_own_answer(predict, monkeypatch):
     run = forecast.run
     monkeypatch.setattr(forecast, "run", lambda *_, seconds: run("sleep", "600", seconds=seconds))
-    found = predict(seconds=1)
-    assert (found.running, found.failover.unknown) == ({"web": ["a"]}, "Pacemaker did not reply within 1 s")
+    found = predict(devices=device(list="b"), seconds=5)
+    assert (found.running, [loss.verdict for loss in found.failover.losses]) == ({"web": ["a"]}, ["not ready", "unknown"])
+    assert "simulation did not reply" in loss_of(found, "b").unknown
 
 
-@pytest.mark.extensive
-@pytest.mark.parametrize(("constraints", "runs"), [(HOME, 3), (ONLY_ON_A, 4)], ids=["free", "tied"])
-def test_ordinary_resources_are_planned_but_not_simulated(predict, monkeypatch, constraints, runs):
+def test_a_choice_that_could_not_be_tested_is_a_failure(predict, monkeypatch):
+    def fail(*_):
+        raise Failed("too slow")
+
+    monkeypatch.setattr(losses, "_forecast", fail)
+    assert [obstacle.is_failure for obstacle in loss_of(predict(attributes=STANDBY)).obstacles] == [True]
+
+
+def test_a_healthy_cluster_is_planned_once_for_each_node_and_never_simulated(predict, monkeypatch):
     """With 90 resources, a simulation would take longer than all the rest of ``status``."""
     commands, run = [], forecast.run
     monkeypatch.setattr(forecast, "run", lambda *command, seconds: commands.append(command) or run(*command, seconds=seconds))
-    predict(constraints=constraints, nodes="abc")
-    assert ["--run" in command for command in commands] == [True] * runs
+    follower = WITH_PRIMARY.replace('rsc="web"', 'rsc="ip"')
+    found = predict(WEB + REPLICAS + primitive("ip"), ONLY_ON_A + follower, nodes="abc", attributes=SCORES, tags=marked("web"))
+    assert {loss.verdict for loss in found.failover.losses} == {"ready"}
+    assert ["--run" in command for command in commands] == [True] * 3
 
 
 def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_since(predict):
@@ -313,5 +397,5 @@ def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_s
     cib, deadline = tools.read_cib(None), Deadline("test", 60)
     cib.find(".//nvpair[@name='target-role']").set("value", "Started")
     cib.find("status/node_state[@uname='b']//lrm_resource[@id='web']").set("shutdown-lock", "1")
-    found = losses.predict(forecast.state_in(cib, deadline), deadline)
+    found = losses.predict(forecast.state_in(cib, deadline), deadline, (), "abc")
     assert [list(loss.stranded) for loss in found] == [["web"], [], ["web"]]

@@ -1,7 +1,7 @@
-"""Says whether the cluster would survive the loss of each node, and reports the failures that stand in the way.
+"""Asks the guard about the loss of each node, and reports its obstacles.
 
-The vote count answers whether the others keep quorum. Pacemaker's part, the fence and the places for the resources, comes with
-the workload. A recorded failure is a finding. Any other obstacle may be a choice, and is only shown.
+Pacemaker's part, the fence and the places for the resources, comes with the workload. Every obstacle is a finding, unless it is
+the administrator's choice, will pass by itself, or is reported by another finding.
 """
 
 from __future__ import annotations
@@ -11,10 +11,14 @@ from dataclasses import replace
 from shlex import quote
 from typing import Final
 
-from corosyncctl.cluster.snapshot import VOTING, Snapshot
+from corosyncctl.cluster.prediction import keys_from
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Observations
-from corosyncctl.pacemaker.workload import Failover, NodeLoss, Obstacle
+from corosyncctl.guard.facts import assumed_alike
+from corosyncctl.guard.judge import judge
+from corosyncctl.guard.steps import Lose
+from corosyncctl.guard.verdict import OUTAGE, NodeLoss, Obstacle
+from corosyncctl.pacemaker.workload import NO_FENCE, NO_PACEMAKER, Failover
 from corosyncctl.tool import listed, printable
 
 SHOWN_OBSTACLES: Final = 4
@@ -26,19 +30,49 @@ def losses(observed: Observations) -> list[NodeLoss]:
     view = observed.snapshot
     if view is None or len(view.nodes) < 2:
         return []
+    readings = {node: it.failover for node, it in observed.workloads.items() if it.failover} or {view.node: _pacemaker(observed)}
+    known = {node: reading.dependents for node, reading in readings.items() if reading.dependents}
+    nodes = assumed_alike(view, keys_from(observed.voting), known or {view.node: observed.dependents})
     members = [NodeLoss(node.name, node.id) for node in view.nodes if node.member]
-    above = _pacemaker(observed)
-    if not view.quorate and not above.ignores_quorum:
-        return [replace(loss, unknown="this partition has no quorum") for loss in members]
-    by_quorum = {} if above.ignores_quorum else _quorum_obstacles(view, observed.voting)
-    common = [Obstacle("no member runs Pacemaker", _to_start(observed))] if _runs_nowhere(observed) else []
-    known = {loss.id: loss for loss in above.losses}
-    found = []
-    for member in members:
-        loss = replace(known.get(member.id, member), name=member.name)
-        own = [by_quorum[member.id]] if member.id in by_quorum else []
-        found.append(replace(loss, obstacles=[*common, *own, *loss.obstacles], unknown=loss.unknown or above.unknown))
-    return found + [loss for loss in above.losses if not loss.id]
+    remote = {loss.name: NodeLoss(loss.name) for reading in readings.values() for loss in reading.losses if not loss.id}
+    ignores_quorum, common, found = any(it.ignores_quorum for it in readings.values()), list(_present_faults(observed)), []
+    for node in (*members, *remote.values()):
+        outlook = _of_survivors(node, readings)
+        verdict = judge(nodes, [Lose(outlook, ignores_quorum)])
+        own = (replace(it, is_failure=False) if _is_reported(observed, it) else it for it in dict.fromkeys(verdict.obstacles))
+        found.append(replace(outlook, obstacles=[*common, *own], unknown=verdict.unknown))
+    return found
+
+
+def _of_survivors(node: NodeLoss, readings: Mapping[int, Failover]) -> NodeLoss:
+    """Combine what the other nodes predict for the loss of one. Its own prediction counts only if they have none."""
+    predicted = {
+        observer: next((it for it in reading.losses if it.id == node.id and (it.id or it.name == node.name)), node)
+        if not reading.unknown
+        else replace(node, unknown=reading.unknown)
+        for observer, reading in readings.items()
+    }
+    reports = [loss for observer, loss in predicted.items() if observer != node.id] or list(predicted.values())
+    best = min(reports, key=lambda loss: bool(loss.unknown))
+    return replace(best, name=node.name, obstacles=[obstacle for loss in reports for obstacle in loss.obstacles])
+
+
+def _present_faults(observed: Observations) -> Iterator[Obstacle]:
+    """A service that is down already would not run after a loss either."""
+    if _runs_nowhere(observed):
+        yield Obstacle(NO_PACEMAKER, "no member runs Pacemaker", _to_start(observed), is_failure=False)
+    if observed.workload and (down := [outage.label for outage in observed.workload.outages]):
+        yield Obstacle("resource-down", f"{listed(down)} {'run' if down[1:] else 'runs'} nowhere even now", is_failure=False)
+
+
+def _is_reported(observed: Observations, obstacle: Obstacle) -> bool:
+    """Return whether another finding has the same cause. That of an outage names all failures, and a missing fence device."""
+    outages = observed.workload.outages if observed.workload else ()
+    if obstacle.id == NO_FENCE:
+        return any(outage.needs_fence_device for outage in outages)
+    if obstacle.id == NO_PACEMAKER:
+        return bool(outages or observed.stopped_pacemakers or observed.restarting)
+    return obstacle.id in (OUTAGE, "") and bool(outages)
 
 
 def _pacemaker(observed: Observations) -> Failover:
@@ -53,42 +87,18 @@ def _pacemaker(observed: Observations) -> Failover:
     return Failover()
 
 
-def _quorum_obstacles(view: Snapshot, voting: Mapping[str, int | str]) -> dict[int, Obstacle]:
-    """Return the members that the others need for quorum. All have the same obstacle, so that it is shown once."""
-    members = [node for node in view.nodes if node.member]
-    absent = listed(node.name for node in view.missing)
-    if len(members) == 1:
-        return {view.node: Obstacle(f"{members[0].name} is the only member", f"Bring back {absent}.")}
-    if view.votes is None:
-        return {}
-    from corosyncctl.cluster.prediction import Partition, keys_from  # Imported lazily, because it loads votequorum.
-
-    partition = Partition.of(view, keys_from(voting))
-    needed = {node.id: node.name for node in members if not partition.without([node.id]).quorate}
-    if any(node.device not in (None, VOTING) for node in members):
-        fact, remedy = " (the quorum device does not vote on every node)", "Check corosync-qdevice, and its server."
-    elif absent:
-        fact, remedy = f" ({absent} {'are' if view.missing[1:] else 'is'} missing)", f"Bring back {absent}."
-    elif len(needed) == len(members) == 2 and view.device_host is None:
-        fact, remedy = " (there is no tie-breaker)", "Add a quorum device, with corosyncctl device add, or a third node."
-    else:
-        fact, remedy = "", "Spread the votes so that the others have a majority: corosyncctl quorum"
-    names = " or ".join(needed.values()) if len(needed) <= 2 else f"one of {listed(needed.values())}"
-    return dict.fromkeys(needed, Obstacle(f"without {names}, the cluster would lose quorum{fact}", remedy))
-
-
 def obstacles(predicted: Sequence[NodeLoss]) -> list[Obstacle]:
     """Return each obstacle once."""
     return list(dict.fromkeys(obstacle for loss in predicted for obstacle in loss.obstacles))
 
 
 def remarks(predicted: Sequence[NodeLoss]) -> list[str]:
-    """Return a clause for each answer that is missing. If all nodes are ready, say that, and which resources are tied."""
+    """Return a clause for each answer that is missing. If all nodes are ready, say that, and what may stop."""
     found = []
     for reason in dict.fromkeys(loss.unknown for loss in predicted if loss.verdict == "unknown"):
         names = [loss.name for loss in predicted if loss.unknown == reason]
         found.append(f"unknown{'' if len(names) == len(predicted) else f' for {listed(names)}'}, because {reason}")
-    ties = [f"{listed(loss.tied)} {'are' if loss.tied[1:] else 'is'} tied to {loss.name}" for loss in predicted if loss.tied]
+    ties = [f"{listed(loss.tied)} may stop with {loss.name}" for loss in predicted if loss.tied]
     if predicted and all(loss.verdict == "ready" for loss in predicted):
         return ["; ".join(["ready for the loss of any node", *ties])]
     return [*found, "; ".join(ties)] if ties else found
@@ -100,7 +110,7 @@ def lines(predicted: Sequence[NodeLoss]) -> list[str]:
     for obstacle in shown[:SHOWN_OBSTACLES]:
         found.append(f"Failover: {obstacle.reason}.")
         if not obstacle.is_failure:
-            found += [f"  {line}" for line in obstacle.remedy.split("\n")]
+            found += [f"  {line}" for line in obstacle.remedy.splitlines()]
     if hidden := len(shown[SHOWN_OBSTACLES:]):
         found.append(f"Failover: corosyncctl status --json lists {hidden} more.")
     return [printable(line) for line in (*found, *(f"Failover: {remark}." for remark in remarks(predicted)))]
@@ -117,13 +127,11 @@ def findings(observed: Observations) -> Iterator[Finding]:
             severity, consequence = Severity.WARN, "No resource can move there."
         summary = f"Pacemaker is not running on {names}, although it has resources. {consequence}"
         yield Finding("pacemaker-stopped", severity, summary, _to_start(observed), tuple(stopped), observer=observed.here)
-    workload = observed.workload
-    if workload and workload.failover and not workload.outages:  # The finding about an outage names the same failures.
-        for obstacle in obstacles(workload.failover.losses):
-            if obstacle.is_failure:
-                nodes = tuple(loss.id for loss in workload.failover.losses if loss.id and obstacle in loss.obstacles)
-                summary = f"{obstacle.reason[0].upper()}{obstacle.reason[1:]}."
-                yield Finding("failover-at-risk", Severity.WARN, summary, obstacle.remedy, nodes, observer=observed.here)
+    predicted = losses(observed)
+    for obstacle in (obstacle for obstacle in obstacles(predicted) if obstacle.is_failure):
+        nodes = tuple(loss.id for loss in predicted if loss.id and obstacle in loss.obstacles)
+        summary = f"A failover would go wrong: {obstacle.reason}."
+        yield Finding("failover-at-risk", Severity.WARN, summary, obstacle.remedy, nodes, observer=observed.here)
 
 
 def _stopped(observed: Observations) -> list[int]:

@@ -32,8 +32,9 @@ from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enable
 from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.diagnose.model.observations import Network, Observations, Peer
 from corosyncctl.guard.facts import Dependents
+from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.host import dependents
-from corosyncctl.pacemaker.workload import NodeLoss, Workload
+from corosyncctl.pacemaker.workload import Workload
 from corosyncctl.tool import printable
 from corosyncd import DEFAULT_TRANSPORT
 from corosyncd.config import source

@@ -15,14 +15,14 @@ def failover(measured: HostMeasurements) -> Result:
     """After the loss of any one node, the others must keep quorum, fence it, and have a place for its resources.
 
     The vote count, the fence devices' configuration and Pacemaker's scheduler predict that. Nothing is fenced or moved.
-    A resource that the location constraints tie to one node is only listed.
+    A resource that is marked with the tag allow-outage may stop, and is only listed.
     """
     if measured.snapshot is None:
         return NO_DAEMON
     found = obstacles(measured.losses)
     text = "\n".join((*(obstacle.reason for obstacle in found), *remarks(measured.losses)))
     if found:
-        return Result(Severity.WARN, text, "\n".join(dict.fromkeys(obstacle.remedy for obstacle in found)))
+        return Result(Severity.WARN, text, "\n".join(dict.fromkeys(obstacle.remedy for obstacle in found if obstacle.remedy)))
     is_known = all(loss.verdict == "ready" for loss in measured.losses)
     return Result(Severity.PASS if is_known else Severity.SKIP, text or "there is no other node")
 

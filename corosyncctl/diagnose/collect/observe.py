@@ -19,6 +19,7 @@ from corosyncctl.cluster.flight_record import ASK_SECONDS, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.cluster.pacemaker_presence import PACEMAKER_CIB, members_with_pacemaker, runs_pacemaker
+from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
 from corosyncctl.cluster.unconfigured import Outline
 from corosyncctl.cluster.uptime import uptime
@@ -26,6 +27,8 @@ from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import events_in, recent, recorded, supersedes
 from corosyncctl.diagnose.history.event import Event
 from corosyncctl.diagnose.model.observations import Observations
+from corosyncctl.guard.facts import Dependents
+from corosyncctl.host import quorum_users
 from corosyncctl.tool import UNREACHABLE, Failed, printable
 from corosyncd import DEFAULT_STATE_DIRECTORY
 from libcmap import Cmap
@@ -85,9 +88,10 @@ class PacemakerReading(NamedTuple):
 def read_pacemaker(*, patient: bool) -> PacemakerReading:
     """Ask Pacemaker for its resources. If it does not run on this host, find out whether it should, and where it does."""
     if runs_pacemaker():
+        from corosyncctl.host import dependents
         from corosyncctl.pacemaker import reader
 
-        return PacemakerReading(reader.read(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS))
+        return PacemakerReading(dependents.workload(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS))
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
     is_stopped = may_have_resources = False
@@ -103,14 +107,9 @@ def read_pacemaker(*, patient: bool) -> PacemakerReading:
 
 
 def with_voting(observed: Observations) -> Observations:
-    """Add votequorum's keys, if a prediction needs them. Raises CorosyncError."""
-    votes = observed.snapshot and observed.snapshot.votes
-    if not votes or "auto_tie_breaker" not in votes.features:
-        return observed
-    from corosyncctl.cluster.prediction import voting_values
-
+    """Add what the guard needs to judge the loss of a node, apart from Pacemaker. Raises CorosyncError."""
     with Cmap(timeout=ASK_SECONDS) as cmap:
-        return replace(observed, voting=voting_values(cmap))
+        return replace(observed, voting=voting_values(cmap), dependents=Dependents() if runs_pacemaker() else quorum_users.read())
 
 
 def thoroughly(config: str = "") -> Observations:

@@ -11,7 +11,6 @@ from typing import Final
 
 from corosyncctl.agent.client import Agents
 from corosyncctl.agent.state import State
-from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.reload_preview import KEY
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Snapshot
@@ -90,7 +89,7 @@ def survey(config: str, *, probe: bool = False, agents: Agents | None = None) ->
         return agents.states(local.hosts(), probe=probe, installed=True, workload=True)
     nodes = local.snapshot.nodes
     hosts = [TargetHost(node.name, node.id, node.links[0].address if node.links else "", node.id == local.node) for node in nodes]
-    return agents.states(hosts, probe=probe, installed=True, workload=not (local.snapshot.quorate and runs_pacemaker()))
+    return agents.states(hosts, probe=probe, installed=True, workload=True)
 
 
 def with_states(observed: Observations, states: Mapping[TargetHost, State | str], ssh: Ssh | None = None) -> Observations:
@@ -113,6 +112,7 @@ def with_states(observed: Observations, states: Mapping[TargetHost, State | str]
         if host.id in members or not (cluster and state.snapshot and Outline.of_snapshot(state.snapshot).is_foreign_to(cluster))
     }
     others = {node: state for node, state in known.items() if node != observed.here}
+    workloads = {observed.here: observed.workload} | {node: state.workload for node, state in others.items()}
     return replace(
         observed,
         asked=True,
@@ -131,6 +131,7 @@ def with_states(observed: Observations, states: Mapping[TargetHost, State | str]
         restarting={*observed.restarting, *(node for node, state in known.items() if state.restart_unfinished)},
         files={node: files for node, state in known.items() if (files := _files_in(state))},
         workload=_workload(observed, others.values()),
+        workloads={node: workload for node, workload in workloads.items() if workload and node in members},
         stopped_pacemakers=[
             *observed.stopped_pacemakers,
             *(node for node, state in others.items() if state.pacemaker_stopped and node in members),

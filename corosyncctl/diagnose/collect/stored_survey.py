@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 
 from corosyncctl.agent.codec import decode, encode
@@ -30,6 +30,7 @@ class _Daemons:
     restarting: list[int]
     workload: Workload | None = None
     stopped_pacemakers: Sequence[int] = ()
+    workloads: Mapping[int, Workload] = field(default_factory=dict)
 
 
 def stored(observed: Observations, files: Mapping[int, Files]) -> str:

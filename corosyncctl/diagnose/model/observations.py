@@ -19,6 +19,7 @@ from corosyncctl.diagnose.history.incident import Incidents
 from corosyncctl.diagnose.history.records import Records, of_the_daemon, prepared
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.remedy import Command
+from corosyncctl.guard.facts import Dependents
 from corosyncctl.tool import Failed
 from corosyncd.log.boot_id import boot_id
 
@@ -163,7 +164,11 @@ class Observations:
     may_have_resources: bool = False
     """Whether this node's CIB file has resources, or is hidden from this user. It is read only if Pacemaker does not run here."""
     voting: Mapping[str, int | str] = field(default_factory=dict)
-    """votequorum's keys. They are read only with auto_tie_breaker, whose choice of node the snapshot does not show."""
+    """votequorum's keys and the timers in force, with which the loss of a node is judged."""
+    dependents: Dependents = field(default_factory=Dependents)
+    """The running sbd, DLM and HA manager of a host without Pacemaker. Otherwise they come with the workload."""
+    workloads: Mapping[int, Workload] = field(default_factory=dict)
+    """What each member's Pacemaker has replied, if the other nodes were queried."""
     unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)
     """The hosts that lack the cluster's configuration. The other hosts among them count as stopped, and are no witnesses."""
     last_seen: Mapping[int, datetime] = field(default_factory=dict)

@@ -16,6 +16,7 @@ CONNECTION = """<primitive id="{0}" class="ocf" provider="pacemaker" type="remot
 <op id="{0}-start" name="start" interval="0" timeout="20s"/></operations></primitive>"""
 TIE = """<rsc_location id="tie" rsc="backup"><rule id="tie-rule" score="-INFINITY">
 <expression id="tie-name" attribute="#uname" operation="ne" value="{}"/></rule></rsc_location>"""
+MARK = '<configuration><tags><tag id="allow-outage"><obj_ref id="backup"/></tag></tags></configuration>'
 
 
 class Administrator:
@@ -165,7 +166,7 @@ class Administrator:
     # Changes that stay
 
     def restart_all(self):
-        self.run("corosyncctl restart --all" + (" --allow-outage backup" if "backup" in self.site.services else ""))
+        self.run("corosyncctl restart --all")
 
     def add_clone(self):
         self.site.services.add(CLONE)
@@ -175,6 +176,7 @@ class Administrator:
         self.site.services.add("backup")
         self.site.create(self.first, "resources", service("backup"))
         self.site.create(self.first, "constraints", TIE.format(self.site.names[self.random.choice(self.site.members)]))
+        self.run(f"cibadmin --modify --scope configuration --xml-text '{MARK}'")
 
     def add_remote_node(self):
         host = self.site.install_remote_node()

@@ -18,6 +18,6 @@ def cluster(count=3, *, two_node=False, stopped=(), keys=None, **dependents):
 
 
 def expect(verdict, reason):
-    """Require an objection with this text or, for "", that there is none."""
-    texts = "\n".join(each.text for each in verdict.objections)
+    """Require an obstacle with this text or, for "", that there is none."""
+    texts = "\n".join(each.text for each in verdict.obstacles)
     assert reason in texts if reason else not texts

@@ -58,7 +58,7 @@ def test_every_command_is_classified():
 
 @pytest.fixture
 def veto(monkeypatch):
-    monkeypatch.setattr(proxmox, "check", lambda _nodes, _step, verdict: verdict.refuse("the guard objects"))
+    monkeypatch.setattr(proxmox, "check", lambda _nodes, _step, verdict: verdict.refuse("test", "the guard objects"))
 
 
 @pytest.mark.extensive

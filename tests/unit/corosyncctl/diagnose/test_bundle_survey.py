@@ -45,9 +45,9 @@ def test_everything_that_the_nodes_reply_is_restored():
     live = with_states(own, {TargetHost(f"n{node}", node): each for node, each in states.items()})
     stored = stored_survey.restored(own, stored_survey.stored(live, live.files))
     changed = [each.name for each in fields(Observations) if getattr(live, each.name) != getattr(own, each.name)]
-    assert len(changed) == 12
+    assert len(changed) == 13
     assert [name for name in changed if not getattr(stored, name)] == []
-    assert stored_survey.stored(stored, {}).count("n3 is offline") == 1
+    assert stored_survey.stored(stored, {}).count("n3 is offline") == 2  # It is also that node's own reading.
     assert (stored.stopped, stored.hung, stored.unconfigured, stored.views) == (live.stopped, {3}, live.unconfigured, live.views)
 
 

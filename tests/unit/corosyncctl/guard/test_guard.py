@@ -144,10 +144,9 @@ def test_an_allowed_outage_covers_only_its_own_resources():
     expect(judge(cluster(stopped=[3], pacemaker=ONLINE), [step]), "would lose quorum")
 
 
-def test_expel_announces_the_fence_and_refuses_without_one():
-    assert judge(cluster(pacemaker=ONLINE), [Stop([2], How.KILL)]).lines() == ["Pacemaker will fence n2."]
-    unfenced = replace(ONLINE, properties={"stonith-enabled": "false"})
-    expect(judge(cluster(pacemaker=unfenced), [Stop([2], How.KILL)]), "resources would keep running")
+def test_a_marked_resource_may_stop_with_its_node():
+    forecast = Forecast([Role("tape", False, ["n2"], may_stop=True)], [Role("tape", False, [])])
+    assert judge(cluster(pacemaker=ONLINE), [Stop([2], How.STOP, forecast)]).lines() == ["Without n2: tape stops."]
 
 
 @pytest.mark.parametrize(
@@ -218,7 +217,7 @@ def test_diskless_sbd_needs_a_node_to_panic_when_it_hears_of_its_fence(propertie
     for step in (Start([1], [1]), Stop([1], How.RESTART)):  # A refusal would prolong an outage.
         verdict = judge(nodes, [step])
         expect(verdict, "")
-        assert [f"--name {advised} --update panic" in each for each in verdict.warnings] == [True] * bool(advised)
+        assert [f"--name {advised} --update panic" in each.text for each in verdict.warnings] == [True] * bool(advised)
 
 
 def test_sbd_with_a_disk_needs_no_panic():
@@ -253,8 +252,8 @@ def test_a_restart_does_not_give_sbd_a_name_that_pacemaker_lacks(name, reason):
 
 def test_a_new_cluster_is_only_warned_of_an_sbd_that_may_never_be_its_fence():
     verdict = judge(cluster(sbd=Sbd(timeout=15, name="n1.example.com")), [Start([1], [1])])
-    assert not verdict.objections
-    assert any("instead of n1" in warning for warning in verdict.warnings)
+    assert not verdict.obstacles
+    assert any("instead of n1" in warning.text for warning in verdict.warnings)
 
 
 def test_a_new_node_s_sbd_is_not_taken_for_the_fence_of_an_established_cluster():

@@ -107,7 +107,8 @@ CIB = """<cib><configuration>
 <crm_config><cluster_property_set><nvpair name="maintenance-mode" value="on"/></cluster_property_set></crm_config>
 <nodes><node id="2"><instance_attributes><nvpair name="standby" value="off"/></instance_attributes>
 <utilization><nvpair name="cpu" value="2"/></utilization></node></nodes></configuration>
-<status><node_state id="2"><transient_attributes><instance_attributes><nvpair name="standby" value="on"/></instance_attributes>
+<status><node_state id="2" uname="b">
+<transient_attributes><instance_attributes><nvpair name="standby" value="on"/></instance_attributes>
 </transient_attributes></node_state><node_state id="7"/><node_state id="remote1"/></status></cib>"""
 MONITOR = """<pacemaker-result><summary><current_dc present="true" name="b"/>
 <cluster_options maintenance-mode="true"/></summary><nodes>

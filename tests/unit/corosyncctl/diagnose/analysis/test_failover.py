@@ -14,15 +14,16 @@ from corosyncctl.diagnose.analysis.failover import SHOWN_OBSTACLES, lines, losse
 from corosyncctl.diagnose.collect import observe
 from corosyncctl.diagnose.collect.remote import with_states
 from corosyncctl.diagnose.model.findings import exit_status
+from corosyncctl.guard.verdict import NodeLoss, Obstacle
 from corosyncctl.pacemaker import stored_cib
-from corosyncctl.pacemaker.workload import Failover, NodeLoss, Obstacle, Outage, Workload
+from corosyncctl.pacemaker.workload import Failover, Outage, Workload
 from corosyncctl.ssh import TargetHost
 from tests.support.observations import case, changed, ids, view
 from tests.unit.corosyncctl.diagnose.bundles import write_report
 
 READY = ["Failover: ready for the loss of any node."]
-STANDBY = Obstacle("without n1, web would run nowhere (n2 is in standby)", "End the standby.")
-FAILED = Obstacle("without n1, web would run nowhere (web_start_0 on n2)", "Clean up.", is_failure=True)
+STANDBY = Obstacle("outage", "without n1, web would run nowhere (n2 is in standby)", "End the standby.", is_failure=False)
+FAILED = Obstacle("outage", "without n1, web would run nowhere (web_start_0 on n2)", "Clean up.")
 PAIR = view(2, (1, 2))
 TWO_NODE = PAIR._replace(votes=Votes(2, 1, 2, None, 0, ("two_node", "wait_for_all")))
 TIE_BREAKER = PAIR._replace(votes=Votes(2, 2, 2, None, 0, ("auto_tie_breaker",)))
@@ -110,7 +111,7 @@ def test_a_failure_is_a_warning_unless_an_outage_is_already_reported():
 
 def test_a_tied_resource_is_listed_and_a_remote_node_has_a_verdict():
     observed = case(view(), workload=pacemaker(NodeLoss("n2", 2, tied=["backup"]), NodeLoss("far")))
-    assert shown(observed) == ["Failover: ready for the loss of any node; backup is tied to n2."]
+    assert shown(observed) == ["Failover: ready for the loss of any node; backup may stop with n2."]
     assert [loss["id"] for loss in services_as_json(observed)["failover"]] == [1, 2, 3, None]
 
 
