@@ -100,6 +100,7 @@ def collect(config: str) -> dict[str, str]:
         "services": observed.services,
         "uptime": observed.uptimes.get(observed.here, 0),
         "process": observed.process,
+        "process_started": observed.process_started and observed.process_started.isoformat(),
         "restarting": bool(observed.restarting),
         "files": observed.files[observed.here]._asdict() if observed.here in observed.files else None,
         "system_log_problem": system_log.problem,
@@ -177,7 +178,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
     """Build the diagnosis input from one node's files in a bundle. ``events`` takes the place of events.jsonl."""
     observed = json.loads(files["observed.json"])
     here, (peers, mtus, duplicates) = int(observed["node"]), observed["network"]
-    lack = observed.get("unconfigured")
+    lack, started = observed.get("unconfigured"), observed.get("process_started")
     pacemakers = observed.get("pacemakers", ())
     if events is None:
         events = list(parse(files["events.jsonl"].split("\n")))
@@ -201,6 +202,7 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         addresses={int(node): printable(address) for node, address in observed.get("addresses", {}).items()},
         uptimes={here: float(observed.get("uptime", 0))},
         process=observed.get("process"),
+        process_started=datetime.fromisoformat(started).astimezone() if started else None,
         restarting=[here] if observed.get("restarting") else [],
         files={here: stored_survey.files_of(observed["files"])} if observed.get("files") else {},
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},

@@ -33,9 +33,10 @@ from corosyncd.ping_loss import REPORTED_SHARE
 
 
 def observations_of(reading: Reading, state_directory: str, files: Files | None) -> Observations:
-    """Convert a reading into the input of a diagnosis. Nothing is sent over the network."""
+    """Convert a reading into the input of a diagnosis, as of the time of the reading. Nothing is sent over the network."""
     observed = of_snapshot(reading.snapshot, recent(state_directory) if state_directory else [])
-    return replace(observed, files={observed.here: files} if files else {})
+    taken = datetime.fromtimestamp(reading.time).astimezone()
+    return replace(observed, now=taken, files={observed.here: files} if files else {})
 
 
 def observe(sampler: Sampler, reading: Reading) -> Observations:

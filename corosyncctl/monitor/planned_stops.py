@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from math import inf
 
+from corosyncctl.diagnose.history.away import first_away
 from corosyncctl.diagnose.history.departure import in_incident
 from corosyncctl.diagnose.history.explanation import Cause
 from corosyncctl.diagnose.model.observations import Observations
@@ -23,11 +24,12 @@ def stopped_during(observed: Observations, memberships: Sequence[Membership], no
 
 
 def _stops(observed: Observations) -> Iterator[tuple[int, float, float]]:
-    """Yield the node, the time of its departure and that of its return, for each clean shutdown that this node has seen."""
+    """Yield the node, the start and the end of each stop that this node has seen. What followed its own absence is unknown."""
     for incident in observed.incidents:
         if (seen := incident.breaks.get(observed.here)) is None:
             continue
         for node in seen.lost:
             departure = in_incident(observed.incidents, incident, node, observed.here)
             if departure.cause is Cause.STOPPED:
-                yield node, seen.time.timestamp(), departure.back.timestamp() if departure.back else inf
+                ends = departure.back, first_away(observed.incidents, observed.here, node, seen.time)
+                yield node, seen.time.timestamp(), min((end.timestamp() for end in ends if end), default=inf)

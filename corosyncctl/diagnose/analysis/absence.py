@@ -13,7 +13,8 @@ from corosyncctl.cluster.quarantine import reason
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.diagnose.analysis import local
 from corosyncctl.diagnose.analysis.chain import moment
-from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending
+from corosyncctl.diagnose.history.away import first_away
+from corosyncctl.diagnose.history.departure import MARGIN, between, departure, ending, is_shutdown
 from corosyncctl.diagnose.history.event import KINDS, Event, members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Evidence, Explanation
 from corosyncctl.diagnose.history.outages import completed
@@ -25,6 +26,8 @@ from corosyncctl.tool import listed
 
 BRIEF: Final = timedelta(seconds=10)
 """The longest interval between a node's departure and an event that is taken to explain it, such as its last error."""
+TRANSITION: Final = timedelta(seconds=20)
+"""How long a daemon that is starting or stopping may accept no connection before that counts as a fault."""
 EXITS: Final = (
     Cause.STOPPED,
     Cause.LEFT,
@@ -65,7 +68,18 @@ def why(observed: Observations, node: int) -> Explanation:
     past = _with_remarks(observed, past)
     if past.then and observed.daemon(node) is not Daemon.STOPPED:  # The node has restarted since, so the first cause may be gone.
         past = replace(past, confidence=Confidence.LIKELY)
-    return _observed(observed, missing, past) if missing else past
+    return _observed(observed, missing, _unless_outdated(observed, past)) if missing else past
+
+
+def _unless_outdated(observed: Observations, past: Explanation) -> Explanation:
+    """Withdraw the cause of a departure if the node cannot be asked, and every witness has been away since."""
+    node, at = past.node, past.at
+    if at is None or past.cause is Cause.UNKNOWN or observed.daemon(node) is not Daemon.UNKNOWN or node in observed.history:
+        return past
+    witnesses = observed.history.keys() & observed.by_node.keys()
+    if not witnesses or not all(first_away(observed.incidents, witness, node, at) for witness in witnesses):
+        return past
+    return Explanation(node, at=at, detail=moment(at), evidence=past.evidence, fence=past.fence, outdated_cause=past.cause)
 
 
 def _observed(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation:
@@ -138,7 +152,17 @@ def _process(observed: Observations, node: int) -> Explanation | None:
         return certain if events and events[-1].boot else Explanation(node, Cause.HUNG, Confidence.LIKELY, observed.now)
     if daemon is not Daemon.RUNNING and waiting and (observed.within(events[-1:], REPEATED) if alive is None else alive):
         return replace(certain, cause=Cause.WAITING)
-    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, observed.now) if alive else None
+    if not alive:
+        return None
+    if started := observed.process_started:
+        if any(
+            event.time >= started and (event.kind == "stop" or is_shutdown(event, node))
+            for event in observed.within(events, TRANSITION)
+        ):
+            return None  # It is exiting, and its record shows why.
+        if abs(observed.now - started) < TRANSITION:
+            return Explanation(node, Cause.STARTING, Confidence.CERTAIN, observed.now)
+    return Explanation(node, Cause.REFUSING, Confidence.LIKELY, observed.now)
 
 
 def _ended(observed: Observations, node: int, past: Explanation) -> Explanation | None:
@@ -289,8 +313,9 @@ def _pair(observed: Observations, node: ObservedNode, past: Explanation) -> Expl
 def _links_up(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a missing node that has a connected link, or whose packets still arrive."""
     assert observed.snapshot is not None
-    if node.reachable and past.at and abs(observed.now - past.at).total_seconds() < observed.snapshot.token_timeout_seconds:
-        return past  # A link stays up for a moment after its node has gone.
+    left = past.at or observed.last_seen.get(node.id)  # The record is written with a delay, and Corosync has none.
+    if node.reachable and left and abs(observed.now - left).total_seconds() < observed.snapshot.token_timeout_seconds:
+        return _with_last_seen(observed, past)  # A link stays up for a moment after its node has gone.
     states = {link.handshake for link in node.links}
     if Handshake.ESTABLISHED not in states and not states.isdisjoint(IN_PROGRESS):
         answers = not states.isdisjoint((Handshake.ANSWERED, Handshake.NEW))
@@ -346,8 +371,13 @@ def _silent(observed: Observations, node: ObservedNode, past: Explanation) -> Ex
         past = Explanation(node.id)
     if past.cause in (Cause.SILENCE, Cause.UNKNOWN) and observed.network.answers(*node.links):
         return replace(past, cause=Cause.UNRESPONSIVE, confidence=Confidence.LIKELY)
-    if past.cause is Cause.UNKNOWN and node.id in observed.last_seen:
-        return replace(past, detail=moment(observed.last_seen[node.id]))
+    return _with_last_seen(observed, past)
+
+
+def _with_last_seen(observed: Observations, past: Explanation) -> Explanation:
+    """Add when the observer saw a node leave, if no record tells that."""
+    if past.cause is Cause.UNKNOWN and not past.outdated_cause and past.node in observed.last_seen:
+        return replace(past, detail=moment(observed.last_seen[past.node]))
     return past
 
 
@@ -373,7 +403,12 @@ def _blame_quarantine(observed: Observations, found: Explanation, node: int, cau
 
 def _recorded(observed: Observations, node: int) -> Explanation:
     """Return how the node last left, citing its daemon's last error if it exited."""
-    return _with_exit(observed, departure(observed.incidents, node, observed.here if node in observed.absent else None))
+    found = departure(observed.incidents, node, observed.here if node in observed.absent else None)
+    if node in observed.absent and found.at and first_away(observed.incidents, observed.here, node, found.at):
+        latest = departure(observed.incidents, node)  # Another record may show a departure that this node has missed.
+        if latest.at and latest.at > found.at:
+            found = latest
+    return _with_exit(observed, found)
 
 
 def _with_remarks(observed: Observations, found: Explanation) -> Explanation:

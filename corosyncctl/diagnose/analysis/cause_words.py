@@ -48,7 +48,7 @@ WORDS: Final = {
     ),
     Cause.ENDED: Words("daemon-down", "its daemon is not running", "See the log for the reason, then {remedy}"),
     Cause.START_FAILED: Words(
-        "daemon-failed", "its daemon exited with an error (status {detail})", "Fix the error, then {remedy}"
+        "daemon-failed", "its daemon exited with an error (status {detail}{exit_reason})", _LOG + "\nFix the error, then {remedy}"
     ),
     Cause.CONFIG_VERSION: Words(
         "config-version", "its daemon exited because its config_version is older than the cluster's", _SYNC
@@ -59,6 +59,7 @@ WORDS: Final = {
         "Repair name resolution, the address or the nodelist on {culprits}; the daemon retries by itself. "
         f"Details: {_TEST_START}",
     ),
+    Cause.STARTING: Words("node-joining", "its daemon is starting", "Wait a few seconds, and check again."),
     Cause.AWAITING_RESET: Words(
         "daemon-waiting",
         "its daemon has failed, and the node now waits for sbd or the watchdog to reset the host",
@@ -180,4 +181,7 @@ SEEN_TO_LEAVE: Final = Words(
     "it was last seen in the ring at {detail}, and only the logs show why it left",
     "Check that the host is up, then its daemon and its network.",
     f"its daemon was stopped or has crashed; {_DARK}",
+)
+AWAY_SINCE: Final = SEEN_TO_LEAVE._replace(
+    because="{here} last saw it leave at {detail} ({outdated_cause}), but has been away since"
 )

@@ -125,13 +125,18 @@ def _is_fresh(seen: NodeObservations, went_down: Event | None) -> bool:
     return went_down is not None and abs(seen.now - went_down.time).total_seconds() < 2 * seen.view.token_timeout_seconds
 
 
+def _has_joined_since(seen: NodeObservations, node: ObservedNode, went_down: Event) -> bool:
+    """Return whether a node has joined since its link went down. A restart closes the ports of all its links."""
+    return any(event.time > went_down.time and node.id in members_changed(event)[0] for event in seen.run)
+
+
 def _symptom(seen: NodeObservations, node: ObservedNode, link: ObservedLink, went_down: Event | None) -> str:
     """Classify a link that is down by its handshake, its last outage and the ping test. Return a key of ``_DOWN``."""
     if link.handshake in (Handshake.HEARD, Handshake.ANSWERED):
         return "starting"
     if _is_fresh(seen, went_down):
         return "silent"  # The link may only be flapping, so do not blame a firewall yet.
-    if went_down and "port is closed" in went_down.text and node.reachable:
+    if went_down and "port is closed" in went_down.text and node.reachable and not _has_joined_since(seen, node, went_down):
         return "refused"
     if link.handshake == Handshake.UNANSWERED:
         return "one way"

@@ -14,6 +14,7 @@ from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.analysis import chain, fence_wording, missing_logs
 from corosyncctl.diagnose.analysis.absence import EXITS
 from corosyncctl.diagnose.analysis.cause_words import (
+    AWAY_SINCE,
     IN_THE_PAST,
     OFFERED,
     PORT_CLOSED,
@@ -25,12 +26,13 @@ from corosyncctl.diagnose.analysis.cause_words import (
     Words,
 )
 from corosyncctl.diagnose.analysis.chain import moment
+from corosyncctl.diagnose.history.event import members_changed
 from corosyncctl.diagnose.history.explanation import Cause, Confidence, Explanation
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Daemon, Files, Observations
 from corosyncctl.diagnose.model.remedy import CONFIG_CHECK, DAEMON_LOG, Command, Promise, Remedy, Step, start
 from corosyncctl.logs.times import JITTER
-from corosyncctl.tool import listed
+from corosyncctl.tool import listed, printable
 
 _FASTEST_REBOOT: Final = timedelta(seconds=10)
 _LABELS: Final = {
@@ -85,7 +87,7 @@ def _words(observed: Observations, found: Explanation) -> Words:
         return PORT_CLOSED
     is_present = found.node in observed.absent and not found.log_ends
     if is_present and found.cause is Cause.UNKNOWN and found.detail:
-        return SEEN_TO_LEAVE
+        return AWAY_SINCE if found.outdated_cause else SEEN_TO_LEAVE
     return WORDS[found.cause] if is_present else IN_THE_PAST.get(found.cause, WORDS[found.cause])
 
 
@@ -93,7 +95,11 @@ def _was_port_closed(observed: Observations, found: Explanation) -> bool:
     """Return whether a silent node's host refused packets, which only a running host does."""
     if found.cause is not Cause.SILENCE or not found.at:
         return False
-    lines = observed.incidents.named("link_down", (found.silent or found.at) - JITTER, found.at)
+    since = (found.silent or found.at) - JITTER
+    for witness, ring in observed.incidents.named("membership_formed", since, found.at):
+        if witness != found.node and ring.time < found.at and found.node in members_changed(ring)[0]:
+            since = ring.time  # A port that was closed before the node joined belongs to its previous run.
+    lines = observed.incidents.named("link_down", since, found.at)
     return any(line.fields["node"] == found.node and "its port is closed" in line.text for _, line in lines)
 
 
@@ -105,7 +111,7 @@ def findings_of(observed: Observations, explanations: Iterable[Explanation]) -> 
         at = explanation.at if explanation.cause in _DEPARTURES else None
         daemon = observed.daemon(explanation.node) if explanation.node in observed.absent else None
         alone = explanation.node if explanation.fence and (explanation.fence.is_cause or not explanation.at) else None
-        cause = explanation.cause, _was_port_closed(observed, explanation)
+        cause = explanation.cause, explanation.outdated_cause, _exit_reason(explanation), _was_port_closed(observed, explanation)
         groups[
             cause, explanation.partitions or explanation.confidence, explanation.culprits, explanation.detail, at, daemon, alone
         ].append(explanation)
@@ -142,7 +148,22 @@ def _finding(observed: Observations, group: Sequence[Explanation], lost_together
 def _filled(text: str, observed: Observations, found: Explanation, nodes: Sequence[int], remedy: str = "") -> str:
     token = observed.snapshot.token_timeout_seconds if observed.snapshot else 0
     culprits = listed(map(observed.name, found.culprits or nodes))
-    return text.format(culprits=culprits, detail=found.detail, remedy=remedy, join_time=f"{2 * token:.0f} s")
+    return text.format(
+        culprits=culprits,
+        detail=found.detail,
+        exit_reason=_exit_reason(found),
+        here=observed.name(observed.here),
+        join_time=f"{2 * token:.0f} s",
+        outdated_cause=found.outdated_cause and _LABELS.get(found.outdated_cause, found.outdated_cause.value),
+        remedy=remedy,
+    )
+
+
+def _exit_reason(found: Explanation) -> str:
+    """Return the reason that a daemon logged with its exit status, after a colon. Return "" if it gave none."""
+    exits = (event for _, event in reversed(found.evidence) if event.name == "daemon_exiting")
+    reason = next((event.fields.get("reason") for event in exits), None)
+    return f": {printable(str(reason)).rstrip('.')}" if reason and found.cause is Cause.START_FAILED else ""
 
 
 def _lost_all_others(observed: Observations, found: Explanation, nodes: Sequence[int]) -> bool:
@@ -281,7 +302,7 @@ def _remedy(observed: Observations, found: Explanation, nodes: tuple[int, ...]) 
     """Return the commands that end an absence, unless something is known to stand in their way."""
     if found.cause in _NEED_SYNC:
         return None if found.node in observed.strangers else _sync(observed, found.culprits or nodes)
-    if found.cause is Cause.AWAITING_RESET:
+    if found.cause in (Cause.AWAITING_RESET, Cause.STARTING):
         return None
     is_down = found.last.cause in EXITS or observed.daemon(found.node) is Daemon.STOPPED
     if not is_down or any(observed.files[node].errors for node in nodes if node in observed.files):
@@ -340,7 +361,7 @@ def _severity(observed: Observations, found: Explanation) -> Severity:
 def _subject(observed: Observations, found: Explanation, names: str, several: bool) -> str:
     if found.cause in (Cause.HUNG, Cause.REFUSING, Cause.WAITING):
         return f"{names} {'are' if several else 'is'} not {'ready' if found.cause is Cause.WAITING else 'responding'}"
-    if found.cause is Cause.JOINING:
+    if found.cause in (Cause.JOINING, Cause.STARTING):
         return f"{names} {'are not members' if several else 'is not a member'} yet"
     if found.at is None or (found.cause not in _DEPARTURES and _severity(observed, found) > Severity.PASS):
         return f"{names} {'are not members' if several else 'is not a member'}"

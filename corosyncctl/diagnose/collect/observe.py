@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
@@ -228,6 +229,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         files={here: files} if files else {},
         uptimes={here: uptime()},
         process=_is_locked(pid_file) if loaded.settings else None,
+        process_started=_modified(pid_file),
         services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )
     return _with_own_example(observed, config)
@@ -244,6 +246,13 @@ def _is_locked(pid_file: Path) -> bool | None:
     except OSError:
         return None
     return False
+
+
+def _modified(file: Path) -> datetime | None:
+    try:
+        return datetime.fromtimestamp(file.stat().st_mtime).astimezone()
+    except OSError:
+        return None
 
 
 def fail_without_daemon(observed: Observations) -> NoReturn:

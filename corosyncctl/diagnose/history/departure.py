@@ -102,10 +102,10 @@ def _lost_by(incident: Incident, node: int, observer: int | None) -> Break | Non
 
 
 def _has_rejoined(records: Records, incident: Incident, node: int) -> bool:
-    return all(_rejoin(records[each.node], each.place, {node}) for each in incident.breaks.values() if node in each.lost)
+    return all(rejoin(records[each.node], each.place, {node}) for each in incident.breaks.values() if node in each.lost)
 
 
-def _rejoin(events: Sequence[Event], place: int, nodes: Collection[int]) -> Event | None:
+def rejoin(events: Sequence[Event], place: int, nodes: Collection[int]) -> Event | None:
     """Return the first ring from ``place`` onwards that one of these nodes joins."""
     return next((each for each in _from(events, place) if each.ring and not members_changed(each)[0].isdisjoint(nodes)), None)
 
@@ -121,7 +121,7 @@ def in_incident(incidents: Incidents, incident: Incident, node: int, missed_by: 
     if witness:
         found, own = _witnessed(incidents, incident, witness, node)
     elif own:
-        back = _rejoin(records[node], own.place, (own.lost or own.members) - {node})
+        back = rejoin(records[node], own.place, (own.lost or own.members) - {node})
         found = replace(_unwitnessed(records, incident, own), back=back.time if back else None)
     else:  # It was in the same minority as the only witnesses.
         return Explanation(node)
@@ -140,7 +140,7 @@ def _witness(incident: Incident, node: int, preferred: int | None) -> Break | No
 def _witnessed(incidents: Incidents, incident: Incident, witness: Break, node: int) -> tuple[Explanation, Break | None]:
     """Explain a departure that another node has recorded. Also return the node's own break, if that is usable."""
     own = incident.breaks.get(node)
-    back = _rejoin(incidents.records[witness.node], witness.place, {node})
+    back = rejoin(incidents.records[witness.node], witness.place, {node})
     separation = _separation(incidents, witness, node)
     found = None if back else _by_key(incidents, separation.since, node)
     found = found or _of(incidents, incident, separation, node)
@@ -245,7 +245,7 @@ def ending(events: Sequence[Event], end: int, node: int) -> Explanation:
     for each in events[began:end]:
         if found := _exit(each, node):
             return found
-    if asked := [(node, each) for each in events[began:end] if _is_shutdown(each, node)]:
+    if asked := [(node, each) for each in events[began:end] if is_shutdown(each, node)]:
         return _explained(node, Cause.STOPPED, Confidence.LIKELY, asked)  # syslog may have stopped before the daemon.
     return replace(_unrecorded_end(events, end, node), since=events[end - 1].time).citing((node, events[end - 1]))
 
@@ -280,7 +280,7 @@ def _has_rebooted(events: Sequence[Event], start: int) -> bool:
 def _with_sequel(records: Records, own: Break, found: Explanation) -> Explanation:
     """Add how the node's run ended, if that was before it rejoined and is not already the cause."""
     node, events = own.node, records[own.node]
-    back = _rejoin(events, own.place, own.members - {node})
+    back = rejoin(events, own.place, own.members - {node})
     absence = events[own.place : events.index(back, own.place) if back else None]
     end = next((own.place + place for place, each in enumerate(absence) if each.kind == "start"), None)
     if end is None or (found.back and events[end].time > found.back + _SOON):
@@ -393,7 +393,7 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
             continue
         line, is_timely = [(node, each)], each.time <= separation.ring.time + MARGIN
         found = _exit(each, node)
-        if _is_shutdown(each, node):
+        if is_shutdown(each, node):
             found = _explained(node, Cause.STOPPED, Confidence.CERTAIN, line, (), each.detail)
         if found:  # A daemon may take a while to exit after it has announced that.
             return found if is_timely or (separation.announced and each.time - separation.ring.time < _SOON) else None
@@ -411,7 +411,8 @@ def _by_own_record(events: list[Event], separation: _Separation, node: int, firs
     return None
 
 
-def _is_shutdown(each: Event, node: int) -> bool:
+def is_shutdown(each: Event, node: int) -> bool:
+    """Return whether an event begins a clean shutdown of the node that logged it."""
     return each.name == "shutdown_signal" or _is_about(each, "node_shut_down", node)
 
 

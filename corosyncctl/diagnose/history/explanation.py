@@ -38,6 +38,7 @@ class Cause(Enum):
     CONFIG_VERSION = "config version"
     START_FAILED = "exited with error"
     WAITING = "waiting to start"
+    STARTING = "starting"
     AWAITING_RESET = "waiting for reset"
     HUNG = "hung"
     REFUSING = "refusing clients"
@@ -158,6 +159,8 @@ class Explanation:
     """The first sign of trouble, with the node that logged it."""
     links: tuple[tuple[int, int, int], ...] = ()
     """Pairs of nodes, and how often a link between them went down. Set only if that adds to what the rings show."""
+    outdated_cause: Cause | None = None
+    """Why the node left at ``at``, if every witness has been away since, so that it may be absent for another reason now."""
 
     @property
     def time(self) -> datetime:

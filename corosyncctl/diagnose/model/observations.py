@@ -125,6 +125,8 @@ class Observations:
     files: Mapping[int, Files] = field(default_factory=dict)
     process: bool | None = None
     """Whether a process holds the pid file's lock. It is checked only if the local daemon does not respond."""
+    process_started: datetime | None = None
+    """When that process wrote the pid file."""
     probed: bool = True
     """Whether the network was probed for signs of life."""
     loaded: LoadedConfiguration | None = None

@@ -34,7 +34,7 @@ def text_of(records, *members, here=1, what="", **more):
 
 def test_every_cause_has_words_that_can_be_filled_in() -> None:
     fields = {name for words in WORDS.values() for text in words for _, name, _, _ in Formatter().parse(text) if name}
-    assert fields == {"culprits", "detail", "remedy", "join_time"}
+    assert fields == {"culprits", "detail", "exit_reason", "remedy", "join_time"}
 
 
 def test_a_cause_with_its_confidence_evidence_and_next_step() -> None:

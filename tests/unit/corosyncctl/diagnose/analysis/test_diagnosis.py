@@ -32,6 +32,7 @@ from tests.support.observations import (
     EXIT,
     LATE_TOKEN,
     LEFT,
+    NOW,
     SAME,
     START,
     UNANNOUNCED,
@@ -120,6 +121,7 @@ INCIDENTS = {
         "daemon-waiting",
     ),
     "reset by sbd": (replace(case(None, *LATE_RESTART, *RESET_PENDING, process=False), boot="another"), "host-failed"),
+    "daemon starting": (case(None, (99, START), (98, ALL), process=True, process_started=NOW), "node-joining"),
     "no connection is accepted": (case(None, (99, START), (98, ALL), process=True), "clients-refused"),
     "crash, and a typo in the file": (case(None, (99, START), files={1: Files(["typo"])}), "daemon-crashed config-invalid"),
     "crash loop": (case(view(), *repeated(START, ALL)), "crash-loop"),
@@ -485,14 +487,17 @@ def test_a_link_that_half_works_adds_no_finding_for_a_lossy_node(snapshot, lines
 
 
 @pytest.mark.parametrize(
-    ("lines", "own_side"),
-    [((*ISOLATION, (60, START)), True), ((*SILENCE, (30, LEFT.replace("left: 3", "left: 2"))), False)],
+    ("lines", "unheard", "own_side"),
+    [
+        ((*ISOLATION, (60, START)), "node-missing", True),
+        ((*SILENCE, (30, LEFT.replace("left: 3", "left: 2"))), "node-silent", False),
+    ],
     ids=["together", "in turn"],
 )
-def test_a_node_that_has_lost_all_peers_checks_itself_first_although_it_hears_one(lines, own_side):
+def test_a_node_that_has_lost_all_peers_checks_itself_first_although_it_hears_one(lines, unheard, own_side):
     found = diagnose(case(with_handshake(ALONE, "unanswered", (2, 0)), *lines)).findings
     steps = {each.id: "of n1 itself first" in each.next_step for each in found if each.id != "no-quorum"}
-    assert steps == {"firewall": own_side, "node-silent": own_side}
+    assert steps == {"firewall": own_side, unheard: own_side}
 
 
 def test_a_node_that_loses_packets_to_all_peers_allows_for_the_network_before_it_offers_to_stop():
