@@ -4,7 +4,9 @@ import json
 import re
 import threading
 import time
+from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import cycle
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -20,13 +22,15 @@ from corosynclab import wait_until
 from tests.support.browser import chromium
 from tests.support.checkout import ROOT
 from tests.support.live_page import shows
-from tests.support.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, changed, record, view
+from tests.support.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, case, changed, record, view
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(200)]
 
 SCREENSHOTS = Path("build/screenshots")
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css"}
 HEALTHY, DEGRADED = view(), view(members=(1, 2))
+RECORD_TITLES = """window.titles = [];
+new MutationObserver(() => titles.push(document.title)).observe(document.querySelector("title"), {childList: true})"""
 LOW_CONTRAST = """(() => {
   const channels = (colour) => colour.match(/[\\d.]+/g).map(Number);
   const luminance = (rgb) => rgb.slice(0, 3).map((it) => it / 255)
@@ -52,7 +56,7 @@ class Site:
 
     def __init__(self, page, monkeypatch):
         self.page, self.sampler, self.intercepted, self.polls, self.events = page, sampling.Sampler(), None, 0, []
-        self.now, self.delay = NOW.timestamp(), 0
+        self.now, self.delays = NOW.timestamp(), cycle([0])
         clock = SimpleNamespace(time=lambda: self.now + self.polls / 1e6, monotonic=time.monotonic, localtime=time.localtime)
         monkeypatch.setattr(server, "time", clock)
         for module in (sampling, overview):
@@ -73,7 +77,7 @@ class Site:
             file = ROOT / "corosyncctl/data/page" / (name or "index.html")
             return 200, TYPES[file.suffix[1:]], file.read_bytes()
         self.polls += 1
-        time.sleep(self.delay)
+        time.sleep(next(self.delays))
         status, body = self.intercepted or (200, self._state(SimpleNamespace(query_params={"seen": seen})).body)
         return status, "application/json", body
 
@@ -111,7 +115,8 @@ def site(page, monkeypatch):
             self.send_response(status)
             self.send_header("Content-Type", kind)
             self.end_headers()
-            self.wfile.write(body)
+            with suppress(ConnectionError):  # The page has given up.
+                self.wfile.write(body)
 
         def log_message(self, *_):
             pass
@@ -275,10 +280,32 @@ def test_the_verdict_is_not_split_on_a_phone(site):
         assert site.page.evaluate(lines) == 1
 
 
-def test_the_page_connects_through_a_slow_proxy(site):
-    site.delay = 3.2
+@pytest.mark.parametrize("delays", [(4,), (0, 0, 3.5)], ids=["steady", "now and then"])
+def test_a_slow_proxy_raises_no_alarm(site, delays):
+    site.delays = cycle(delays)
+    site.read(HEALTHY)
+    site.page.call("Page.navigate", url=site.url)
+    wait_until(lambda: site.polls, "the first poll")
+    assert re.search("Loading|Quorate", site.page.text())
+    site.page.evaluate(RECORD_TITLES)
+    wait_until(lambda: site.polls > len(delays) + 1, "the polls after the slow one")
+    assert set(site.page.evaluate("titles")) == {"test: Quorate"}
+
+
+def test_a_server_that_never_replies_is_reported(site):
     site.read(HEALTHY)
     site.open("Quorate")
+    site.delays = cycle([12])
+    shows(site.page, "State unknown", "cannot be reached")
+
+
+def test_a_daemon_that_is_starting_is_no_failure(site, monkeypatch):
+    site.read(HEALTHY)
+    site.open("Quorate")
+    monkeypatch.setattr(overview, "without_daemon", lambda *_, **__: case(None, process=True, process_started=NOW))
+    site.sampler._error = sampling.NOT_RUNNING
+    shows(site.page, "Daemon starting", "stale")
+    assert site.page.evaluate("document.querySelectorAll('header .bad, #problems li').length") == 0
 
 
 def test_a_node_that_was_seen_to_leave_corosyncs_ring_has_a_time(site):

@@ -2,9 +2,8 @@
 // Polls state.json and redraws the page. Data enters the document only as text nodes and attribute values.
 
 const POLL_MS = 250;
-// A poll may take twice as long as the one before, within these limits. So a slow proxy works, and a hang still shows soon.
-const SHORTEST_TIMEOUT_MS = 3000;
-const LONGEST_TIMEOUT_MS = 10000;
+// Long enough for a slow proxy. A server that is down is noticed immediately, and a hung daemon is reported by the server.
+const TIMEOUT_MS = 10000;
 const DENSE_NODES = 12;
 const COPIED_MS = 2000;
 const JOINING_SECONDS = 10;
@@ -258,11 +257,15 @@ function liveSummary(view) {
 function staleSummary(state, view) {
   const name = view?.snapshot.cluster ?? "Corosync";
   if (!state) return {name, verdict: "State unknown", tone: "bad", margin: "No current data: corosyncctl serve cannot be reached; retrying."};
+  const source = `Times are in ${zone.name}`;
+  if (state.outage[0]?.id === "node-joining") {
+    return {name, verdict: "Daemon starting", tone: "warn", margin: `On ${state.host}, the daemon is starting.`, problems: state.outage.slice(1), source};
+  }
   // The server only knows that it cannot connect, whereas the diagnosis has looked for the daemon's process.
   const running = {"daemon-waiting": "Daemon waiting to start", "clients-refused": "Daemon not responding"}[state.outage[0]?.id];
   const verdict = running ?? (state.outage[0]?.id === "daemon-hung" ? "Daemon hung" : state.outage.length ? "Daemon down" : "State unknown");
   const margin = `On ${state.host}, ${running ? "the daemon accepts no connection" : state.error}.`;
-  return {name, verdict, tone: "bad", margin, problems: state.outage, source: `Times are in ${zone.name}`};
+  return {name, verdict, tone: "bad", margin, problems: state.outage, source};
 }
 
 let view = null;
@@ -275,8 +278,8 @@ function toggle({target}) {
 }
 
 // A proxy may answer in the server's place: with an error, with a login page, or from its cache.
-async function fetchState(version, previous, timeout) {
-  const response = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(timeout)});
+async function fetchState(version, previous) {
+  const response = await fetch(`state.json?seen=${encodeURIComponent(version)}`, {signal: AbortSignal.timeout(TIMEOUT_MS)});
   const state = await response.json();
   const isValid = typeof state.now === "number" && typeof state.error === "string" && Array.isArray(state.outage) && state.zone;
   if (!response.ok || !isValid || state.now === previous) throw new TypeError("not a reply from corosyncctl serve");
@@ -297,19 +300,17 @@ function draw(state) {
 }
 
 async function poll() {
-  let [version, now, timeout] = ["", null, SHORTEST_TIMEOUT_MS];
+  let [version, now] = ["", null];
   for (;;) {
     const last = {view, zone};
-    const began = performance.now();
     try {
-      const state = await fetchState(version, now, timeout);
+      const state = await fetchState(version, now);
       draw(state);
       [version, now] = [state.version ?? version, state.now];
     } catch {
       ({view, zone} = last);
       draw(null);
     }
-    timeout = Math.min(LONGEST_TIMEOUT_MS, Math.max(SHORTEST_TIMEOUT_MS, Math.round(2 * (performance.now() - began))));
     await new Promise((resolve) => setTimeout(resolve, POLL_MS));
   }
 }
