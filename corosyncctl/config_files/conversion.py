@@ -43,6 +43,7 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
     notes = Problems()
     from_conf = path in problems.corosync_confs
     document = read_document(tree, problems)
+    knet.check_secauth(document)
     if on_this_host:
         knet.check_stated(document)
     if unclear := [error for error in problems.errors if knet.is_unclear(error)]:
@@ -70,6 +71,7 @@ def convert(path: str, *, on_this_host: bool = True) -> Converted:
     lines = [str(problem) for problem in notes.finished()[1]]
     lines += [f"{path}: {key}: this cannot be expressed in {name}" for key in lost if key not in said]
     # YAML is checked more strictly than corosync.conf, in which whatever Corosync accepts is only a warning.
+    knet.check_secauth(second)
     rules.check(second, nodes_on_link_0(second))
     refusals = again.finished()[0] or (_refused_on_this_host(path, name, text) if from_conf and on_this_host else [])
     lines += [f"the daemon would not start with the result: {problem}" for problem in refusals]

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import os
 import stat
+from dataclasses import replace
 from importlib.util import find_spec
 from typing import Final
 
 from corosyncd.config.document import Document
 from corosyncd.config.problems import Problem
+from corosyncd.config.schema import OnOff
 from corosyncd.extras import how_to_install
 from corosyncd.knet import compression, crypto
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY, erase
@@ -63,6 +65,25 @@ def check(document: Document) -> None:
         key = f"totem.interface.{link}.knet_transport"
         if document.text(key, "udp") != "udp":
             document.error(key, "SCTP links are not supported; remove this key, on every node", "udp")
+
+
+def check_secauth(document: Document) -> None:
+    """Explain the error for an unknown ``secauth``, or make it a warning if the file states both the cipher and the hash.
+
+    Its author may have meant ``on``, which matters only where that would supply a default. The package's preinst has the
+    same rule.
+    """
+    problems, errors = document.problems, []
+    is_harmless = SECAUTH.keys() <= document.values.keys() and not problems.strict
+    for error in problems.errors:
+        if (error.key, error.allowed) != ("totem.secauth", OnOff.allowed):
+            errors.append(error)
+        elif is_harmless:
+            message = f"{error.message}; remove it, since crypto_cipher and crypto_hash take precedence"
+            problems.warnings.append(replace(error, message=message, status=0))
+        else:
+            errors.append(replace(error, message=f"{error.message}; Corosync takes any other value for off"))
+    problems.errors = errors
 
 
 def check_stated(document: Document) -> None:

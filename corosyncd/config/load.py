@@ -80,6 +80,7 @@ def load(
         problems.warning(Place(path), "", f"this is the corosync package's unedited example: {advice}")
     _read_users_directory(document, path)
     grant(document, {"uid": host.user_id, "gid": host.group_id})
+    knet.check_secauth(document)
     knet.check_stated(document)
     rules.check(document, nodes_on_link_0(document))
     unclear = [error for error in problems.errors if knet.is_unclear(error)]

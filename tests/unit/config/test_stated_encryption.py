@@ -28,6 +28,13 @@ REFUSED = {
     "secauth: no": ALWAYS,
     "secauth: On": ALWAYS,
     "secauth: yes\ntransport: udpu": ALWAYS,
+    "secauth: yes\ncrypto_cipher: none": ALWAYS,
+    "secauth: yes\ncrypto_hash: none": ALWAYS,
+    "secauth: yes\ncrypto_hash: sha256": ALWAYS,
+    "secauth: yes\ncrypto_cipher: aes256": ALWAYS,
+    "secauth: yes\ncrypto_cipher: aes256\ncrypto_hash: sha256": NEVER,
+    "crypto_cipher: none\ncrypto_hash: none\nsecauth: false": NEVER,
+    "secauth: yes\ncrypto_cipher: none\ncrypto_hash: none\ntransport: udpu": NEVER,
     "crypto_cipher: aes-128-cbc\ncrypto_hash: sha256": ALWAYS,
     "crypto_cipher: aes256": ALWAYS,
     "secauth: on\nsecauth: yes": ALWAYS,
@@ -83,6 +90,28 @@ def test_the_refusal_shows_both_choices_and_does_not_call_the_ring_unencrypted(t
     assert "'crypto_cipher: aes256' and, if there is no hash, 'crypto_hash: sha256'" in error.message
     assert "'crypto_cipher: none'" in error.message
     assert loaded.warnings == []
+
+
+def test_the_refusal_of_an_unknown_secauth_says_that_it_has_meant_off(tmp_path, key):
+    (error,) = load(written(tmp_path, "secauth: yes")).errors
+    assert "Corosync takes any other value for off" in error.message
+
+
+@pytest.mark.parametrize(("cipher", "digest"), [("aes128", "sha512"), ("none", "none")])
+def test_an_unknown_secauth_that_decides_nothing_is_a_warning_in_both_formats(tmp_path, key, cipher, digest):
+    path = written(tmp_path, f"secauth: yes\ncrypto_cipher: {cipher}\ncrypto_hash: {digest}")
+    converted = convert(path)
+    assert (converted.errors, converted.notes) == ([], [])
+    (tmp_path / "converted.yaml").write_text(converted.text)
+    for loaded in map(load, (path, str(tmp_path / "converted.yaml"))):
+        assert (loaded.errors, loaded.unclear_encryption) == ([], "")
+        assert (loaded.knet["cipher"], loaded.knet["hash"]) == (cipher, digest)
+        assert [each.key for each in loaded.warnings] == ["totem.secauth", *["totem.crypto_cipher"] * (digest == "none")]
+
+
+def test_strict_mode_refuses_every_unknown_secauth(tmp_path, key):
+    path = written(tmp_path, "secauth: yes\ncrypto_cipher: none\ncrypto_hash: none\n}\nsystem {\nstrict: yes")
+    assert [error.key for error in load(path).errors] == ["totem.secauth"]
 
 
 @pytest.mark.parametrize("settings", ["", "secauth: yes", "crypto_cipher: aes256"])
