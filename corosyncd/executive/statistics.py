@@ -3,8 +3,11 @@
 The map is kept in parts, each with its own age, so that a read refreshes only the parts that it covers. Every reply is assembled
 from the same parts, and a part is only ever replaced by a newer one. Hence no counter runs backwards from one reply to the next.
 
-The engines' counters form one part, which is requested by message. The main process's parts are read directly. Names and types
-are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks.
+The main process's parts are read directly. The engines' counters form one part, which is requested by message. If that part is
+too old and only one of its keys is wanted, the engines send just a *fragment*: the key's connection, and their totals. Fragments
+are newer than the part, and are dropped when it is replaced.
+
+Names and types are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import NamedTuple
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
-from corosyncd.link.messages import ConnectionChanged, RequestStatistics, Statistics
+from corosyncd.link.messages import KEY_ONLY, ConnectionChanged, RequestStatistics, Statistics
 
 SNAPSHOT_AGE = 0.1
 """Seconds for which a part is reused."""
@@ -30,6 +33,7 @@ Values = dict[str, Value]
 """Counters by their keys in the stats map."""
 Parts = Mapping[str, Callable[[], Values]]
 """The function that reads each part, by the prefix that its keys share."""
+_OF_SERVICE = "stats.ipcs.service"
 _OF_ENGINES = ("stats.ipcs.", "stats.services.")
 
 
@@ -55,23 +59,36 @@ class Snapshots:
         """The time and the result of the last read of each part."""
         self._of_engines: Values = {}
         self._collected_at = -inf
+        self._fragments: Values = {}
+        """The engines' replies for single keys. The oldest arrived at ``_fragments_since``."""
+        self._fragments_since = -inf
         self._token = 0
+        self._asked_for = ""
+        """The prefix of the collection in progress: a single key, or "" for all counters."""
         self._missing: set[str] = set()
         self._answers: Values = {}
         self._waiting: list[_Request] = []
         self._outdated = False
         """Whether the engines' counters have been invalidated since they were last requested."""
         self._later: list[_Request] = []
-        """Requests that need newer counters than those being collected."""
+        """Requests that need newer or other counters than those being collected."""
 
     def request(self, engine: EngineState, token: int, prefix: str, now: float) -> None:
-        """Reply with the parts that can have keys under ``prefix``, once any that are too old have been refreshed."""
+        """Reply with the parts that can have keys under ``prefix``, once any that are too old have been refreshed.
+
+        A prefix that ends with KEY_ONLY gets just its key, so that the reply's cost does not grow with the part.
+        """
+        key = prefix.removesuffix(KEY_ONLY)
+        if key != prefix and key in self._fragments and now - self._fragments_since <= SNAPSHOT_AGE:
+            engine.send(Statistics(token, {key: self._fragments[key]}))
+            return
         request = _Request(engine, token, prefix)
         fresh = not self._outdated and now - self._collected_at <= SNAPSHOT_AGE
         if fresh or not _concerns_engines(prefix) or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
             self._reply(request, now)
             return
-        if self._waiting and self._outdated:
+        wanted = "" if key == prefix else prefix
+        if self._waiting and (self._outdated or self._asked_for not in ("", wanted)):
             self._later.append(request)
             return
         self._waiting.append(request)
@@ -79,12 +96,12 @@ class Snapshots:
             return
         self._token += 1
         self._outdated, self._collected_at = False, -inf
-        self._answers = {}
+        self._asked_for, self._answers = wanted, {}
         self._missing = set()
         for other in self._engines():
-            if other.requests or other.functions:
+            if (other.requests or other.functions) and _may_have(other, wanted):
                 self._missing.add(other.name)
-                other.send(RequestStatistics(self._token))
+                other.send(RequestStatistics(self._token, wanted))
         self._finish_if_complete(now)
 
     def answer(self, engine: EngineState, token: int, values: Values, now: float) -> None:
@@ -114,32 +131,57 @@ class Snapshots:
 
     def forget_engines(self) -> None:
         """Invalidate the engines' counters."""
-        self._outdated = True
+        self._outdated, self._fragments = True, {}
 
     def _reply(self, request: _Request, now: float) -> None:
         values: Values = {}
+        key = request.prefix.removesuffix(KEY_ONLY)
+        for part in self._parts(request.prefix, now):
+            if key == request.prefix:
+                values |= part
+            elif key in part:
+                values[key] = part[key]
+        request.engine.send(Statistics(request.token, values))
+
+    def _parts(self, wanted: str, now: float) -> list[Values]:
+        """Return the parts that can have keys under ``wanted``. The executive's own are read again if they are too old."""
+        parts = []
         for prefix, read in self._own().items():
-            if _overlap(prefix, request.prefix):
+            if _overlap(prefix, wanted):
                 if prefix not in self._own_parts or now - self._own_parts[prefix][0] > SNAPSHOT_AGE:
                     self._own_parts[prefix] = now, read()
-                values |= self._own_parts[prefix][1]
-        if _concerns_engines(request.prefix):
-            values |= self._of_engines
-        request.engine.send(Statistics(request.token, values))
+                parts.append(self._own_parts[prefix][1])
+        if _concerns_engines(wanted):
+            parts.append(self._of_engines)
+        return parts
 
     def _finish_if_complete(self, now: float) -> None:
         if self._missing or not self._waiting:
             return
-        values = self._of_engines = self._answers
-        active = {name.rsplit(".", 1)[0] for name in values if name.startswith("stats.ipcs.service")}
-        closed = sum(int.from_bytes(values.pop(name).data, "little") for name in list(values) if name.endswith("\0closed"))
-        values["stats.ipcs.global.active"] = uint64(len(active))
-        values["stats.ipcs.global.closed"] = uint64(closed & _U64)
-        self._collected_at = now
+        values = self._answers
+        for total in ("active", "closed"):
+            shares = [values.pop(name).data for name in list(values) if name.endswith(f"\0{total}")]
+            if not self._asked_for.startswith(_OF_SERVICE):  # Otherwise only one engine was asked.
+                values[f"stats.ipcs.global.{total}"] = uint64(sum(int.from_bytes(share, "little") for share in shares) & _U64)
         waiting, self._waiting = self._waiting, []
-        for request in waiting:
-            self._reply(request, now)
+        if self._asked_for:
+            self._keep_fragment(values, now)
+            key = self._asked_for.removesuffix(KEY_ONLY)
+            for request in waiting:
+                request.engine.send(Statistics(request.token, {key: values[key]} if key in values else {}))
+        else:
+            self._of_engines, self._collected_at, self._fragments = values, now, {}
+            for request in waiting:
+                self._reply(request, now)
         self._serve_later(now)
+
+    def _keep_fragment(self, values: Values, now: float) -> None:
+        """Keep a reply for further reads. Also update the whole part, which requests beyond WAITING_LIMIT get at any age."""
+        self._of_engines |= {name: value for name, value in values.items() if name in self._of_engines}
+        if now - self._fragments_since > SNAPSHOT_AGE:
+            self._fragments, self._fragments_since = {}, now
+        if not self._outdated:
+            self._fragments |= values
 
     def _serve_later(self, now: float) -> None:
         later, self._later = self._later, []
@@ -149,6 +191,11 @@ class Snapshots:
 
 def _concerns_engines(prefix: str) -> bool:
     return any(_overlap(prefix, theirs) for theirs in _OF_ENGINES)
+
+
+def _may_have(engine: EngineState, prefix: str) -> bool:
+    """Return whether an engine can have keys under ``prefix``. A connection's keys name its service."""
+    return not prefix.startswith(_OF_SERVICE) or _overlap(prefix, f"{_OF_SERVICE}{engine.service_id}.")
 
 
 class Connections:

@@ -21,6 +21,7 @@ from corosyncd.engines.engine import MulticastClass
 from corosyncd.icmap.changes import KeyChange
 from corosyncd.icmap.values import NO_VALUE, int32, uint8, uint32, uint64
 from corosyncd.link.messages import (
+    KEY_ONLY,
     AdmissionClosed,
     AdmissionOpened,
     ConfigurationChanged,
@@ -165,6 +166,21 @@ def test_an_unknown_request_is_an_invalid_parameter_and_a_refused_one_tries_agai
         values = executive.expect(Statistics).values
         counters = {name.rpartition(".")[2]: int.from_bytes(data, "little") for name, (_, data) in values.items()}
         assert (counters["invalid_request"], counters["overload"]) == (1, 2)
+
+
+def test_a_request_for_one_key_gets_the_counters_of_one_connection_at_most(executive: Executive) -> None:
+    def counted_requests(prefix):
+        executive.send(RequestStatistics(1, prefix))
+        values = executive.expect(Statistics).values
+        assert values["stats.ipcs.toy\0active"] == uint64(2)
+        return [name for name in values if name.endswith(".requests")]
+
+    executive.serve()
+    with executive.connect() as first, executive.connect() as second:
+        echo(first)
+        echo(second)
+        one, other = counted_requests("")
+        assert [counted_requests(key + KEY_ONLY) for key in (one, other, "stats.ipcs.global.active")] == [[one], [other], []]
 
 
 def test_sync_stops_reads_and_multicasts(executive: Executive) -> None:

@@ -162,7 +162,7 @@ class FakeClients(Clients):
     def close_all(self) -> list[Client]:
         return self.clients
 
-    def statistics(self) -> dict[str, Value]:
+    def statistics(self, key: str | None = None) -> dict[str, Value]:
         return {"stats.ipcs.toy": uint64(7)}
 
     def clear_statistics(self) -> None:

@@ -22,6 +22,7 @@ from corosyncd.engines.cmap.tracking import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_
 from corosyncd.engines.engine import Client, KeyOperation
 from corosyncd.engines.testing import Node
 from corosyncd.icmap.values import Value, text, uint32, uint64
+from corosyncd.link.messages import KEY_ONLY
 from corosyncd.totem.events import RingId
 from libcmap.messages import (
     AdjustRequest,
@@ -507,7 +508,7 @@ def test_a_read_asks_only_for_its_key(node, key, monkeypatch):
     reader = Program(node)
     reader.ask(encode(SetCurrentMapRequest(Map.STATS)))
     node.request(reader.client, encode(GetRequest(key, 8)))
-    assert prefixes == [key]
+    assert prefixes == [key + KEY_ONLY]
 
 
 def test_iterations_over_statistics_of_one_user_are_few(node: Node) -> None:
@@ -661,15 +662,5 @@ def test_listing_statistics_takes_one_snapshot_however_long_it_lasts(node, reade
     assert needs_snapshot(reader, GetRequest(key, 8))
 
 
-def test_a_membership_change_ends_the_reuse_of_a_snapshot(node, reader):
-    assert [needs_snapshot(reader, GetRequest("stats.test.1", 8)) for _ in range(2)] == [True, False]
-    node.engine.configuration_changed((1,), (1,), RingId(1, 8))
-    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
-
-
-def test_reads_share_a_snapshot_until_it_expires_or_is_cleared(node, reader):
-    assert sum(needs_snapshot(reader, GetRequest(key, 8)) for key in MANY_STATISTICS) == 1
-    node.host.clock += 0.1
-    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
-    assert reader.status(encode(SetRequest("stats.clear.all", ValueType.UINT32, UINT32_9))) == Status.OK
-    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
+def test_only_the_executive_keeps_the_values_for_single_reads(reader):
+    assert all(needs_snapshot(reader, GetRequest("stats.test.1", 8)) for _ in range(2))

@@ -1,10 +1,13 @@
 """The executive's snapshots of the counters, and its list of connections."""
 
+from itertools import product
+from unittest.mock import Mock
+
 import pytest
 
 from corosyncd.executive import statistics
-from corosyncd.icmap.values import text
-from corosyncd.link.messages import ConnectionChanged, RequestStatistics, Statistics
+from corosyncd.icmap.values import text, uint64
+from corosyncd.link.messages import KEY_ONLY, ConnectionChanged, RequestStatistics, Statistics
 from tests.support.executive_cluster import idle_node
 
 
@@ -20,6 +23,89 @@ def test_concurrent_requests_share_one_snapshot():
     cluster.settle()
     assert [token for token, _ in cmap.received(Statistics)] == [7, 8]
     assert len(node.engines["cpg"].received(RequestStatistics)) == 1
+
+
+CLIENT = "stats.ipcs.service2.9.0x1."
+OF_ENGINE = {CLIENT + "flow_control": uint64(1), CLIENT + "flow_control_count": uint64(2)}
+OF_RING = {"stats.srp.mcast_tx": uint64(3), "stats.srp.mcast_rx": uint64(4)}
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("key", [*OF_ENGINE, *OF_RING, CLIENT + "absent", "stats.srp.", "stats.", ""])
+def test_a_request_for_one_key_gets_no_other(key):
+    engine = Mock(requests=1)
+    snapshots = statistics.Snapshots(lambda: [engine], lambda: {"stats.srp.": lambda: OF_RING})
+    snapshots.request(engine, 6, "", 0.0)
+    snapshots.answer(engine, 1, OF_ENGINE, 0.0)
+    snapshots.request(engine, 7, key + KEY_ONLY, 0.0)
+    engine.send.assert_called_with(Statistics(7, {name: value for name, value in (OF_ENGINE | OF_RING).items() if name == key}))
+
+
+class Engines:
+    """Snapshots of two engines with a connection each. The counters rise with every request, and a reply comes immediately."""
+
+    def __init__(self):
+        self.engines = [Mock(requests=1, service_id=number) for number in (2, 3)]
+        self.snapshots = statistics.Snapshots(lambda: self.engines, dict)
+        self.asked, self.now = [], 0.0
+
+    def read(self, prefix):
+        reader = Mock()
+        self.snapshots.request(reader, 7, prefix, self.now)
+        for engine in self.engines:
+            if engine.send.called:
+                token, wanted = engine.send.call_args.args[0]
+                engine.send.reset_mock()
+                self.asked.append((engine.service_id, wanted))
+                own = f"stats.ipcs.service{engine.service_id}.9.0x1."
+                values = dict.fromkeys((own + "requests", own + "sent"), uint64(len(self.asked)))
+                self.snapshots.answer(engine, token, values | {f"stats.ipcs.{engine.service_id}\0active": uint64(1)}, self.now)
+        return {name: value.python() for name, value in reader.send.call_args.args[0].values.items()}
+
+
+REQUESTS, SENT, ACTIVE = CLIENT + "requests", CLIENT + "sent", "stats.ipcs.global.active"
+
+
+@pytest.mark.pure
+def test_reads_of_one_connection_ask_only_its_engine_and_share_the_reply():
+    engines = Engines()
+    assert [engines.read(key + KEY_ONLY) for key in (REQUESTS, SENT)] == [{REQUESTS: 1}, {SENT: 1}]
+    assert engines.asked == [(2, REQUESTS + KEY_ONLY)]
+    assert engines.read(ACTIVE + KEY_ONLY) == {ACTIVE: 2}
+    assert engines.asked[1:] == [(2, ACTIVE + KEY_ONLY), (3, ACTIVE + KEY_ONLY)]
+
+
+@pytest.mark.pure
+def test_a_connections_counters_are_asked_for_again_once_they_are_old_or_cleared():
+    engines = Engines()
+    engines.read(SENT + KEY_ONLY)
+    engines.now += 2 * statistics.SNAPSHOT_AGE
+    assert engines.read(SENT + KEY_ONLY) == {SENT: 2}
+    engines.snapshots.forget()
+    assert engines.read(SENT + KEY_ONLY) == {SENT: 3}
+
+
+@pytest.mark.pure
+@pytest.mark.parametrize("pause", [0.0, 0.04, 0.06, 0.2])
+def test_no_counter_of_a_connection_runs_backwards_in_any_order_of_reads_and_listings(pause):
+    for order in product(("", REQUESTS + KEY_ONLY, SENT + KEY_ONLY, ACTIVE + KEY_ONLY), repeat=3):
+        engines, seen = Engines(), []
+        for prefix in order * 2:
+            engines.now += pause
+            values = engines.read(prefix)
+            assert values.get(ACTIVE, 2) == 2
+            seen += [values[key] for key in (REQUESTS, SENT) if key in values]
+        assert seen == sorted(seen), order
+
+
+def test_a_listing_does_not_take_the_reply_for_one_key():
+    cluster, node = idle_node()
+    cmap, cpg = node.engines["cmap"], node.engines["cpg"]
+    node.send(cmap, RequestStatistics(7, SENT + KEY_ONLY))
+    node.send(cmap, RequestStatistics(8))
+    cluster.settle()
+    assert cpg.received(RequestStatistics) == [RequestStatistics(1, SENT + KEY_ONLY), RequestStatistics(2)]
+    assert [token for token, _ in cmap.received(Statistics)] == [7, 8]
 
 
 @pytest.mark.pure
