@@ -15,6 +15,7 @@ from corosyncd.config.document import Document
 from corosyncd.config.problems import Problem
 from corosyncd.config.schema import OnOff
 from corosyncd.extras import how_to_install
+from corosyncd.icmap.values import text
 from corosyncd.knet import compression, crypto
 from corosyncd.knet.key import KEY_FILE, LARGEST_KEY, SMALLEST_KEY, erase
 
@@ -78,7 +79,9 @@ def check_secauth(document: Document) -> None:
     for error in problems.errors:
         if (error.key, error.allowed) != ("totem.secauth", OnOff.allowed):
             errors.append(error)
-        elif is_harmless:
+            continue
+        document.values.setdefault(error.key, text(error.found))  # As in Corosync's map, with which the file may be compared.
+        if is_harmless:
             message = f"{error.message}; remove it, since crypto_cipher and crypto_hash take precedence"
             problems.warnings.append(replace(error, message=message, status=0))
         else:

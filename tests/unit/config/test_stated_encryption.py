@@ -109,6 +109,12 @@ def test_an_unknown_secauth_that_decides_nothing_is_a_warning_in_both_formats(tm
         assert [each.key for each in loaded.warnings] == ["totem.secauth", *["totem.crypto_cipher"] * (digest == "none")]
 
 
+@pytest.mark.parametrize("rest", ["", "crypto_cipher: none\ncrypto_hash: none"])
+def test_an_unknown_secauth_is_in_the_map_as_in_corosyncs(tmp_path, key, rest):
+    loaded = load(written(tmp_path, f"secauth: yes\n{rest}"), host=replace(THIS_HOST, starts_corosync=lambda: True))
+    assert dict(loaded.keys)["totem.secauth"].python() == "yes"
+
+
 def test_strict_mode_refuses_every_unknown_secauth(tmp_path, key):
     path = written(tmp_path, "secauth: yes\ncrypto_cipher: none\ncrypto_hash: none\n}\nsystem {\nstrict: yes")
     assert [error.key for error in load(path).errors] == ["totem.secauth"]
