@@ -9,6 +9,7 @@ from typing import Final
 from corosyncctl.agent.protocol import Message, Operation
 from corosyncctl.agent.state import State
 from corosyncctl.pacemaker import host_files
+from corosyncctl.pacemaker.named_files import HostFiles
 from corosyncctl.pacemaker.stored_cib import StoredCib
 
 
@@ -205,3 +206,20 @@ class Report(Message):
 
 
 REPORT: Final = Operation("report", Message, Report, needs_lock=False, seconds=120)
+
+
+@dataclass(frozen=True)
+class Salt(Message):
+    """Random hexadecimal digits, which all hosts put before the content of each file that they digest."""
+
+    salt: str
+
+
+@dataclass(frozen=True)
+class ResourceFiles(Message):
+    """The digests of the files that this host's resources need."""
+
+    files: HostFiles
+
+
+RESOURCE_FILES: Final = Operation("resource-files", Salt, ResourceFiles, needs_lock=False)

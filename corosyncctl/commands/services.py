@@ -18,14 +18,15 @@ def services_as_json(observed: Observations) -> dict[str, Any]:
         fields = {name: value for name, value in asdict(workload).items() if name not in ("outages", "failover")}
         found["resources"] = fields | {"unclean": [node.name for node in workload.unclean], "unknown": workload.unknown or None}
     if observed.snapshot:
-        found["failover"] = list(map(_loss_as_json, failover.losses(observed)))
+        found["failover"] = list(map(loss_as_json, failover.losses(observed)))
     return found
 
 
-def _loss_as_json(loss: NodeLoss) -> dict[str, Any]:
+def loss_as_json(loss: NodeLoss) -> dict[str, Any]:
+    """Return the documented form of a prediction."""
     obstacles = [{"id": it.id, "reason": it.reason, "remedy": it.remedy, "is_failure": it.is_failure} for it in loss.obstacles]
     fields = {"name": loss.name, "id": loss.id or None, "verdict": loss.verdict, "obstacles": obstacles}
-    return fields | {"stranded": loss.stranded, "tied": loss.tied, "unknown": loss.unknown or None}
+    return fields | {"stranded": loss.stranded, "tied": loss.tied, "moves": loss.moves, "unknown": loss.unknown or None}
 
 
 def alarm(workload: Workload | None) -> str:

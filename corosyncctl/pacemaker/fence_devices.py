@@ -15,10 +15,10 @@ from xml.etree.ElementTree import Element
 
 from coroipc.library import Deadline
 from corosyncctl.guard.facts import Dependents, Failure
-from corosyncctl.guard.sbd import is_assumed_to_reset
+from corosyncctl.guard.sbd import DEFAULT_REQUEST_SECONDS, REQUEST_TIMEOUT, is_assumed_to_reset, seconds_of
 from corosyncctl.guard.verdict import Obstacle
 from corosyncctl.pacemaker import fencer, view
-from corosyncctl.pacemaker.cib import name_of, pairs
+from corosyncctl.pacemaker.cib import name_of
 from corosyncctl.pacemaker.state import State, is_enabled
 from corosyncctl.pacemaker.workload import NO_FENCE
 from corosyncctl.tool import Failed, listed
@@ -31,6 +31,10 @@ _CONDITION_AGENT: Final = "fence_heuristics_ping"
 """It fences nothing. In a level, it only decides whether the next device is used."""
 _NO_FENCES: Final = (_CONDITION_AGENT, "fence_kdump", "external/kdumpcheck", "meatware", "fence_manual", "suicide", "null")
 """The others wait for a crashed kernel, a human or the node itself, or do nothing. None can fence a host without power."""
+_CONTROLLER_AGENTS: Final = re.compile(
+    r"fence_(amt|drac|idrac|ilo|imm|ipmilan|irmc|openbmc|redfish|rs[ab]$)|external/(ipmi|riloe)"
+)
+"""The agents for a host's own management controller."""
 
 
 class Device(NamedTuple):
@@ -74,7 +78,7 @@ def _device(state: State, name: str, instances: Sequence[Element]) -> Device:
 
 
 def _targets(state: State, name: str, agent: str) -> Collection[str] | None:
-    parameters = pairs(state.primitives[name], "instance_attributes")
+    parameters = state.parameters(name)
     hosts, ports, check = (parameters.get(f"pcmk_host_{key}", "").lower() for key in ("list", "map", "check"))
     if check == "static-list" or (not check and (hosts or ports)):
         return set(re.findall(r"[^\s,;:=]+", f"{hosts} {ports}"))  # build_port_aliases counts the ports as hosts too.
@@ -185,6 +189,21 @@ def _doubt(state: State, devices: Sequence[Device], own: Sequence[Device], targe
     reason = f"{failure.node} has not tried {name}, which fences {target}, and the same agent has failed there ({failure.text})"
     remedy = f"Test it with corosyncctl doctor --ssh, then run: crm_resource --cleanup --resource {quote(failure.resource)}"
     return Obstacle(NO_FENCE, reason, remedy)
+
+
+def shares_power(state: State, devices: Sequence[Device], target: str) -> bool:
+    """Return whether all of these devices for a node are its own management controller, and no level falls back on sbd."""
+    has_fallback = any(WATCHDOG in level for level in levels(state, target))
+    return bool(devices) and not has_fallback and all(_CONTROLLER_AGENTS.match(device.agent) for device in devices)
+
+
+def seconds_for(state: State, device: str) -> int:
+    """Return how long Pacemaker would wait for a device during a fence."""
+    timeouts = (
+        value for name, value in state.parameters(device).items() if re.fullmatch("pcmk_(reboot|off|status)_timeout", name)
+    )
+    usual = Dependents(view.for_losses(state)).cluster_property(REQUEST_TIMEOUT) or str(DEFAULT_REQUEST_SECONDS)
+    return max(seconds_of(value) or DEFAULT_REQUEST_SECONDS for value in (usual, *timeouts))
 
 
 def _is_banned_for_health(state: State, device: Device) -> bool:

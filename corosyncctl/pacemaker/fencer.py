@@ -9,8 +9,8 @@ from corosyncctl.cluster.programs import run
 from corosyncctl.pacemaker.tools import xml_of
 from corosyncctl.tool import Failed
 
-TEST_SECONDS: Final = 20
-"""How long an agent may take to reply. It is Pacemaker's default for a device's start."""
+LONGEST_TEST_SECONDS: Final = 240
+"""An agent gets the time of a real fence, up to this limit."""
 _GRACE_SECONDS: Final = 5
 _DEVICE_FAILED: Final = 10
 _STATUS: Final = f"""
@@ -34,7 +34,8 @@ commands = Client.from_address(client).commands
 if CFUNCTYPE(c_int, c_void_p, c_char_p, c_void_p)(commands[CONNECT])(client, b"corosyncctl", None):
     sys.exit(1)
 status = CFUNCTYPE(c_int, c_void_p, c_int, c_char_p, c_char_p, c_int)(commands[STATUS])
-sys.exit({_DEVICE_FAILED} if status(client, SYNCHRONOUS, sys.argv[1].encode(), sys.argv[2].encode(), {TEST_SECONDS}) else 0)
+device, target, seconds = sys.argv[1:]
+sys.exit({_DEVICE_FAILED} if status(client, SYNCHRONOUS, device.encode(), target.encode(), int(seconds)) else 0)
 """
 """A program that calls ``status`` of ``stonith_api_operations_t`` (crm/stonith-ng.h), for which no tool has an option.
 
@@ -54,7 +55,7 @@ def devices_for(target: str, seconds: float) -> list[str]:
     return [item.text or "" for item in reply.iter("item")]
 
 
-def test(device: str, agent: str, target: str, *, is_started: bool) -> bool | None:
+def test(device: str, agent: str, target: str, seconds: int, *, is_started: bool) -> bool | None:
     """Return whether a device responds to this node, and sees the target powered on; None if that cannot be tested.
 
     ``stonith_admin --query`` is only the second choice. It monitors a device only where that is started, and otherwise accepts
@@ -63,9 +64,9 @@ def test(device: str, agent: str, target: str, *, is_started: bool) -> bool | No
     metadata = xml_of("stonith_admin", "--metadata", f"--agent={agent}")
     actions = set() if metadata is None else {action.get("name") for action in metadata.iter("action")}
     if "status" in actions:
-        status, _ = run(sys.executable, "-IS", "-c", _STATUS, device, target, seconds=TEST_SECONDS + _GRACE_SECONDS)
+        status, _ = run(sys.executable, "-IS", "-c", _STATUS, device, target, str(seconds), seconds=seconds + _GRACE_SECONDS)
         return {0: True, _DEVICE_FAILED: False}.get(status)
     if "monitor" in actions and "list" not in actions and not is_started:
         return None
-    status, _ = run("stonith_admin", f"--query={device}", f"--timeout={TEST_SECONDS}", seconds=2 * TEST_SECONDS + _GRACE_SECONDS)
+    status, _ = run("stonith_admin", f"--query={device}", f"--timeout={seconds}", seconds=2 * seconds + _GRACE_SECONDS)
     return None if status == -1 else status == 0

@@ -70,7 +70,7 @@ def forecast(state: State, deadline: Deadline, wanted: Collection[Role] | None =
     if lost and not events:  # A simulation would reconnect to a failed remote node.
         cib = deepcopy(cib)
         set_attribute(state_of(cib, lost), "standby", "on")
-    with _copy_of(cib) as file:
+    with copy_of(cib) as file:
         for remaining in reversed(range(TRANSITIONS)):
             graph = _schedule(file, deadline, "--run", *events)
             outcome = Outcome(state, graph, _roles_after(state, graph, lost))
@@ -119,7 +119,7 @@ def of_stop(stopping: Collection[int], restarted: Collection[int] = ()) -> Forec
 
 def state_in(cib: Element, deadline: Deadline) -> State:
     """Return the state that a CIB describes. A status that is read from the cluster may be of another moment. Raises Failed."""
-    with _copy_of(cib) as file:
+    with copy_of(cib) as file:
         return State(cib, _status(file, deadline))
 
 
@@ -144,7 +144,7 @@ def _roles_after(state: State, graph: Element, lost: str) -> list[Role]:
 
 
 @contextmanager
-def _copy_of(cib: Element) -> Iterator[Path]:
+def copy_of(cib: Element) -> Iterator[Path]:
     """Yield a file with this CIB, in a folder that only this user can open. Raises Failed.
 
     A CIB can contain passwords. So another process deletes the folder, and does that even if this one is killed.

@@ -69,11 +69,11 @@ def read() -> PacemakerFiles:
     """Return what this host has."""
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerFiles()
-    paths = [*(path for pattern in OTHER_FILES for path in glob.glob(pattern)), *_relocated_keys()]
+    paths = [*(path for pattern in OTHER_FILES for path in glob.glob(pattern)), *relocated_keys()]
     return PacemakerFiles(_digest(KEY_FILE), {path: digest for path in sorted(paths) if (digest := _digest(Path(path)))})
 
 
-def _relocated_keys() -> Iterator[str]:
+def relocated_keys() -> Iterator[str]:
     """Yield the key files that Pacemaker is told to use instead. They may be on shared storage, and so are only reported."""
     for file in _ENVIRONMENT_FILES:
         with suppress(OSError):

@@ -19,7 +19,7 @@ from corosyncctl.cluster.credentials import cut
 from corosyncctl.cluster.node_list import setting
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.guard.verdict import NodeLoss
-from corosyncctl.pacemaker import controller, losses, outages, restrictions, tools, view
+from corosyncctl.pacemaker import controller, losses, outages, restrictions, software, tools, view
 from corosyncctl.pacemaker.cib import is_true, last_action, state_of
 from corosyncctl.pacemaker.forecast import STOP_SECONDS, state_in
 from corosyncctl.pacemaker.state import State
@@ -85,7 +85,17 @@ def _failover(live: State, deadline: Deadline, only: str = "", allowed_outages: 
     state.monitor.extend(live.monitor.iterfind("fence_history"))  # The fencer keeps that, and not the CIB.
     settling = restrictions.settling(state, _ring_formed(deadline) if state.offline_members else 0)
     nodes = [name for name in state.hosts if only in (name, "")]
-    return replace(outlook, losses=losses.predict(state, deadline, settling, nodes, allowed_outages))
+    found = losses.predict(state, deadline, settling, nodes, allowed_outages)
+    host = software.Host(state, state.name_of(own_id()))
+    return replace(outlook, losses=software.with_faults(found, host.name, software.faults_in(host.check(host.arriving(found)))))
+
+
+def own_id() -> int:
+    """Return this node's id; 0 if the daemon does not tell it."""
+    with suppress(CorosyncError), Cmap(timeout=ASK_SECONDS) as cmap:
+        if isinstance(number := cmap.get("runtime.votequorum.this_node_id"), int):
+            return number
+    return 0
 
 
 def _require_predictable(state: State) -> None:

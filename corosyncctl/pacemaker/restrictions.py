@@ -14,7 +14,7 @@ from shlex import quote
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
 
-from corosyncctl.pacemaker.cib import is_true, last_action, name_of, pairs, remove, set_attribute, state_of
+from corosyncctl.pacemaker.cib import is_true, last_action, name_of, remove, set_attribute, state_of
 from corosyncctl.pacemaker.outages import SETTLE_SECONDS
 from corosyncctl.pacemaker.state import State
 from corosyncctl.tool import listed
@@ -222,7 +222,7 @@ def _is_elected_later(state: State, resource: str, node: str) -> bool:
     """
     if (primitive := state.primitives.get(resource)) is None or node not in state.placement[resource]:
         return False
-    parameters = pairs(primitive, "instance_attributes")
+    parameters = state.parameters(resource)
     if primitive.get("type") == "pgsql" and parameters.get("rep_mode") == "async" and parameters.get("node_list", "").split()[2:]:
         return state.attributes(node).get(f"{resource}-data-status") == "STREAMING|ASYNC"
     return primitive.get("type") == "mariadb"

@@ -59,6 +59,10 @@ class State:
         number = self.nodes[name].get("id", "")
         return int(number) if number.isdecimal() and self.nodes[name].get("type") != "remote" else 0
 
+    def name_of(self, number: int) -> str:
+        """Return the name of the online node with this id; "" if there is none."""
+        return next((name for name in self.online_members if self.id_of(name) == number), "")
+
     @property
     def unclean(self) -> list[str]:
         """The nodes that await a fence. With fencing off there are none, and a guest node is restarted instead."""
@@ -152,6 +156,14 @@ class State:
     def primitives(self) -> dict[str, Element]:
         """The configuration of each primitive resource, by id."""
         return {primitive.get("id", ""): primitive for primitive in self.cib.iter("primitive")}
+
+    def parameters(self, resource: str) -> dict[str, str]:
+        """Return the instance attributes in a primitive resource itself."""
+        return pairs(self.primitives.get(resource, Element("primitive")), "instance_attributes")
+
+    def is_in_bundle(self, resource: str) -> bool:
+        """Return whether a primitive resource runs inside containers."""
+        return any(each.get("id") == resource for each in self.cib.iterfind("configuration/resources/bundle/primitive"))
 
     @cached_property
     def failures(self) -> list[Failure]:

@@ -53,7 +53,7 @@ def _node(state: State, name: str, number: int) -> PacemakerNode:
     if node.get("type") == "ping":  # It only votes, so the scheduler calls it offline even while its Pacemaker runs.
         joined = state.cib.find(f"status/node_state[@id='{number}'][@join='member']")
         is_online = joined is not None and joined.get("crmd") not in ("offline", "0")
-    active = (state.primitives[each] for each in state.active_on(name) if each in state.primitives)
+    directories = (state.parameters(each).get("directory") for each in state.active_on(name))
     return PacemakerNode(
         name=name,
         online=is_online,
@@ -64,7 +64,7 @@ def _node(state: State, name: str, number: int) -> PacemakerNode:
         transient=state.transient_attributes(name),
         standby=node.get("standby") == "true",
         fences=sum(event.get("status") != "failed" for event in state.fences(name)),
-        directories=[os.path.normpath(path) for each in active if (path := pairs(each, "instance_attributes").get("directory"))],
+        directories=[os.path.normpath(path) for path in directories if path],
     )
 
 

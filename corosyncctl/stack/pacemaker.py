@@ -7,18 +7,28 @@ from pathlib import Path
 from typing import Final
 from xml.etree import ElementTree
 
-from corosyncctl.agent.operations import Done
+from corosyncctl.agent.operations import RESOURCE_FILES, Done, ResourceFiles, Salt
 from corosyncctl.agent.protocol import Message
+from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
 from corosyncctl.cluster.programs import PACEMAKER_CIB, brief, run
-from corosyncctl.pacemaker import stored_cib
+from corosyncctl.pacemaker import named_files, reader, stored_cib
 from corosyncctl.pacemaker.forecast import of_stop
-from corosyncctl.pacemaker.tools import TOOL_SECONDS, is_responding, is_running
+from corosyncctl.pacemaker.software import Host
+from corosyncctl.pacemaker.tools import TOOL_SECONDS, is_responding, is_running, read_state
 from corosyncctl.stack import node_cache, operations
 from corosyncctl.tool import Failed, printable
 
 
 def _forecast(_config: str, request: operations.Stopping) -> operations.Simulated:
     return operations.Simulated(of_stop(request.nodes, request.restarted))
+
+
+def _resource_files(_config: str, request: Salt) -> ResourceFiles:
+    if not runs_pacemaker():
+        return ResourceFiles(named_files.HostFiles())
+    if (state := read_state()) is None:
+        raise Failed("Pacemaker does not respond")
+    return ResourceFiles(named_files.read(Host(state, state.name_of(reader.own_id())), request.salt.encode()))
 
 
 def _tool(*command: str) -> None:
@@ -86,6 +96,7 @@ def _entries(request: operations.Forget) -> list[str]:
 
 HANDLERS: Final = (
     operations.FORECAST.served_by(_forecast),
+    RESOURCE_FILES.served_by(_resource_files),
     operations.SET_ATTRIBUTES.served_by(_set),
     operations.FORGET.served_by(_forget),
 )

@@ -149,6 +149,8 @@ class NodeLoss(TypedDict):
     """The resources for which the scheduler would find no node, apart from the tied ones."""
     tied: list[str]
     """The resources that would stop, and are marked with the tag `allow-outage`."""
+    moves: dict[str, list[str]]
+    """The nodes on which each resource would be started or promoted."""
     unknown: str | None
     """Why a question has no answer; null if all have one."""
 
@@ -205,6 +207,8 @@ class Doctor(Diagnosed):
     """Every check, including those that pass."""
     at_boot: dict[str, bool] | None
     """Whether this node starts each service of the cluster at boot; null if the init system did not reply."""
+    failover: list[NodeLoss]
+    """The verdict on each node, including what the checks have found."""
 
 
 class Event(TypedDict):

@@ -37,24 +37,26 @@ def losses(observed: Observations) -> list[NodeLoss]:
     remote = {loss.name: NodeLoss(loss.name) for reading in readings.values() for loss in reading.losses if not loss.id}
     ignores_quorum, common, found = any(it.ignores_quorum for it in readings.values()), list(_present_faults(observed)), []
     for node in (*members, *remote.values()):
-        outlook = _of_survivors(node, readings)
+        outlook = combined(node.id, {observer: _loss_in(reading, node) for observer, reading in readings.items()})
         verdict = judge(nodes, [Lose(outlook, ignores_quorum)])
         own = (replace(it, is_failure=False) if _is_reported(observed, it) else it for it in dict.fromkeys(verdict.obstacles))
         found.append(replace(outlook, obstacles=[*common, *own], unknown=verdict.unknown))
     return found
 
 
-def _of_survivors(node: NodeLoss, readings: Mapping[int, Failover]) -> NodeLoss:
-    """Combine what the other nodes predict for the loss of one. Its own prediction counts only if they have none."""
-    predicted = {
-        observer: next((it for it in reading.losses if it.id == node.id and (it.id or it.name == node.name)), node)
-        if not reading.unknown
-        else replace(node, unknown=reading.unknown)
-        for observer, reading in readings.items()
-    }
-    reports = [loss for observer, loss in predicted.items() if observer != node.id] or list(predicted.values())
-    best = min(reports, key=lambda loss: bool(loss.unknown))
-    return replace(best, name=node.name, obstacles=[obstacle for loss in reports for obstacle in loss.obstacles])
+def _loss_in(reading: Failover, node: NodeLoss) -> NodeLoss:
+    loss = next((it for it in reading.losses if it.id == node.id and (it.id or it.name == node.name)), node)
+    return replace(loss, name=node.name, unknown=loss.unknown or reading.unknown)
+
+
+def combined(lost: int, predicted: Mapping[int, NodeLoss]) -> NodeLoss:
+    """Combine what several nodes, given by id, predict for the loss of one.
+
+    Every obstacle counts. The answer comes from a node that would survive, since only that knows its own fence devices.
+    """
+    survivors = [loss for observer, loss in predicted.items() if observer != lost] or list(predicted.values())
+    best = min(survivors, key=lambda loss: bool(loss.unknown))
+    return replace(best, obstacles=obstacles([best, *predicted.values()]))
 
 
 def _present_faults(observed: Observations) -> Iterator[Obstacle]:

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from corosyncctl.agent.codec import decode
+from corosyncctl.diagnose.analysis.failover import combined
 from corosyncctl.diagnose.checks.catalog import RULES
-from corosyncctl.diagnose.checks.readiness import compare_boots
+from corosyncctl.diagnose.checks.readiness import compare_boots, result_of
 from corosyncctl.diagnose.checks.result import Result
 from corosyncctl.diagnose.model.findings import Severity
+from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.ssh import Reply, Ssh, TargetHost
 from corosyncctl.tool import listed
 
-DOCTOR_SECONDS: Final = 180.0
-"""How long a node's checks may take."""
+DOCTOR_SECONDS: Final = 600.0
+"""How long a node's checks may take. A fence device gets the time of a real fence."""
 
 
 class NodeReport(NamedTuple):
@@ -24,6 +26,8 @@ class NodeReport(NamedTuple):
 
     results: Mapping[str, Result]
     at_boot: Mapping[str, bool] | None = None
+    losses: Sequence[NodeLoss] | None = None
+    """None if the node was not checked, or runs 4.0.0."""
 
 
 class SharedResult(NamedTuple):
@@ -49,6 +53,7 @@ class _Output:
 
     findings: Sequence[_Check]
     at_boot: Mapping[str, bool] | None = None
+    failover: Sequence[NodeLoss] | None = None
 
 
 def ask(hosts: Sequence[TargetHost], config: str) -> dict[str, NodeReport]:
@@ -63,18 +68,25 @@ def ask(hosts: Sequence[TargetHost], config: str) -> dict[str, NodeReport]:
 def parse(reply: Reply) -> NodeReport:
     """Read a node's reply. It has an error whenever a check has not passed, so only the output shows whether it was checked."""
     try:
-        output = decode(_Output, json.loads(reply.output))
+        output = decode(_Output, json.loads(reply.output, object_hook=_without_nulls))
         results = {
             check.rule: Result(Severity[check.severity.upper()], check.measured, check.next_step, check.suggestion)
             for check in output.findings
         }
     except (ValueError, KeyError, RecursionError):
         return NodeReport({"cluster": Result(Severity.WARN, f"not checked: {reply.error or 'the reply is invalid'}")})
-    return NodeReport(results, output.at_boot)
+    return NodeReport(results, output.at_boot, output.failover)
 
 
-def combine(reports: Mapping[str, NodeReport]) -> list[SharedResult]:
-    """Return each distinct result once. The nodes that pass a check share the measurement of the first of them."""
+def _without_nulls(fields: dict[str, object]) -> dict[str, object]:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def combine(reports: Mapping[str, NodeReport], losses: Sequence[NodeLoss] = ()) -> list[SharedResult]:
+    """Return each distinct result once. The nodes that pass a check share the measurement of the first of them.
+
+    The ``losses`` from ``cluster_losses`` take the place of the verdicts of the nodes that have reported theirs.
+    """
     found = []
     for rule in dict.fromkeys((*RULES, *(rule for report in reports.values() for rule in report.results))):
         if rule == "boot":
@@ -82,12 +94,27 @@ def combine(reports: Mapping[str, NodeReport]) -> list[SharedResult]:
             found.append(SharedResult(rule, compare_boots(at_boot), list(reports)))
             continue
         results = {node: report.results[rule] for node, report in reports.items() if rule in report.results}
+        if rule == "failover" and losses:
+            results = {node: result for node, result in results.items() if reports[node].losses is None}
+            found.append(SharedResult(rule, result_of(losses), [node for node in reports if node not in results]))
         first_passes: dict[str, Result] = {}
         nodes: dict[Result, list[str]] = {}
         for node, result in results.items():
             shown = first_passes.setdefault(result.suggestion, result) if result.severity is Severity.PASS else result
             nodes.setdefault(shown, []).append(node)
         found += [SharedResult(rule, result, names) for result, names in nodes.items()]
+    return found
+
+
+def cluster_losses(own: Sequence[NodeLoss], reports: Mapping[str, NodeReport]) -> list[NodeLoss]:
+    """Combine the members' predictions. A survivor that was not checked leaves the answer open."""
+    members, found = {loss.name: loss.id for loss in own if loss.id}, []
+    for name, number in {loss.name: loss.id for report in reports.values() for loss in report.losses or ()}.items():
+        predicted = {members[node]: it for node in members for it in reports[node].losses or () if it.name == name}
+        if predicted:
+            loss = combined(number, predicted)
+            unchecked = listed(node for node in members if node != name and reports[node].losses is None)
+            found.append(replace(loss, unknown=loss.unknown or (unchecked and f"the software of {unchecked} was not examined")))
     return found
 
 

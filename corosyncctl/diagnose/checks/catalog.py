@@ -16,14 +16,13 @@ from corosyncctl.diagnose.analysis.links import UNDISCOVERED_MTU
 from corosyncctl.diagnose.checks.installation import file_format, fips, restart, selinux, version
 from corosyncctl.diagnose.checks.measurements import HostMeasurements
 from corosyncctl.diagnose.checks.quorum_device import device
-from corosyncctl.diagnose.checks.readiness import boot, failover, fencing
+from corosyncctl.diagnose.checks.readiness import boot, failover, fencing, software
 from corosyncctl.diagnose.checks.result import NO_DAEMON, Result
 from corosyncctl.diagnose.checks.scheduling import locking, pauses, priority
 from corosyncctl.diagnose.checks.stack import resources, sbd, unfinished
 from corosyncctl.diagnose.checks.timers import FENCING_SECONDS, TOKEN_AND_CONSENSUS, consensus, timeouts, token
 from corosyncctl.diagnose.collect.retransmits import LOST_SHARE, WATCH_SECONDS, are_many
 from corosyncctl.diagnose.model.findings import IDS, Severity
-from corosyncctl.pacemaker.fencer import TEST_SECONDS
 from corosyncctl.tool import listed, printable
 from corosyncd.icmap.runtime_keys import RELOAD_REPORTS
 
@@ -337,7 +336,8 @@ RULES: Final = {
     "cluster": Rule(cluster, "quorum; messages are delivered; every node and link is up", "votequorum(5)"),
     "resources": Rule(resources, "no fence keeps failing; every resource that should run has a node", "crm_mon(8)"),
     "failover": Rule(failover, "without any one node: quorum, a fence, and a node for each resource", "crm_simulate(8)"),
-    "fencing": Rule(fencing, f"each device for another node replies within {TEST_SECONDS} s", "pacemaker-fenced(7)"),
+    "fencing": Rule(fencing, "each device for another node replies within stonith-timeout", "pacemaker-fenced(7)"),
+    "software": Rule(software, "what would move here has its agent, unit and program", "crm_resource(8), --validate"),
     "boot": Rule(boot, "all nodes start the same services at boot", "systemctl(1), is-enabled"),
     "quarantine": Rule(
         quarantine, f"warning from {UNSTABLE_FAULTS} recent faults, failure while quarantined", "corosync.yaml(5)"

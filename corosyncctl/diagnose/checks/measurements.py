@@ -28,6 +28,7 @@ from corosyncctl.diagnose.collect import daemon_process, hardening, quorum_devic
 from corosyncctl.diagnose.collect.daemon_process import DaemonProcess
 from corosyncctl.diagnose.collect.network import ping_all
 from corosyncctl.diagnose.collect.observe import thoroughly
+from corosyncctl.diagnose.collect.readiness import Readiness
 from corosyncctl.diagnose.collect.unit_settings import UnitSetting, first_enabled
 from corosyncctl.diagnose.model.findings import Finding
 from corosyncctl.diagnose.model.observations import Network, Observations, Peer
@@ -141,9 +142,8 @@ class HostMeasurements:
     workload: Workload | None = None
     """None unless Pacemaker runs on this host."""
     losses: tuple[NodeLoss, ...] = ()
-    """What the loss of each node would do."""
-    fence_tests: tuple[readiness.FenceTest, ...] | str = ()
-    """The results for this node's fence devices, or why they were not tested."""
+    """What the loss of each node would do, as ``status`` predicts it."""
+    readiness: Readiness = Readiness()  # noqa: RUF009  # It is immutable.
     at_boot: Mapping[str, bool] | None = field(default_factory=dict)
     """Whether each service of the cluster starts at boot; None if the init system did not reply."""
 
@@ -165,7 +165,7 @@ def gather(path: str = "", observed: Observations | None = None) -> HostMeasurem
             known[name] = value / 1000
     found = diagnose(observed).findings
     run_dir = str(running.get("system.run_dir") or default_text("system.run_dir"))
-    above = dependents.read()
+    above, losses = dependents.read(), tuple(failover.losses(observed))
     return HostMeasurements(
         snapshot=snapshot,
         file=source.choose(path)[0],
@@ -177,8 +177,8 @@ def gather(path: str = "", observed: Observations | None = None) -> HostMeasurem
         fencing_watchdog=above.proxmox_ha,
         dependents=above,
         workload=observed.workload,
-        losses=tuple(failover.losses(observed)),
-        fence_tests=readiness.fence_tests(snapshot),
+        losses=losses,
+        readiness=readiness.examine(snapshot, losses),
         at_boot=readiness.at_boot(has_device=any(key == "quorum.device.model" for key, _ in loaded.keys)),
         restart=restart_policy.find(),
         has_service=restart_policy.has_service(),

@@ -1,0 +1,68 @@
+"""Has an OCF agent validate a resource on this host, without letting it change anything.
+
+Many agents create directories or log files while they validate. So they run with all file systems read-only, and cannot mount,
+configure the network, signal a process or reach Pacemaker.
+
+Only the result "not installed" counts. The others also occur on a healthy passive host: an address is not up yet, or a volume
+group is not visible. Even that result can be due to storage that is not mounted, and the agent's message must then rule that out.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from typing import Final
+
+from corosyncctl.cluster.credentials import cut
+from corosyncctl.cluster.programs import run
+from corosyncctl.pacemaker.forecast import copy_of
+from corosyncctl.pacemaker.software import Checked, Host
+
+VALIDATE_SECONDS: Final = 20
+_NOT_INSTALLED: Final = 5
+_READ_ONLY: Final = """
+import ctypes, os, shutil, struct, sys, tempfile
+
+MOUNT_SETATTR, AT_FDCWD, AT_RECURSIVE, READ_ONLY = 442, -100, 0x8000, struct.pack("4Q", 1, 0, 0, 0)
+libc = ctypes.CDLL(None)
+if libc.syscall(MOUNT_SETATTR, AT_FDCWD, b"/", AT_RECURSIVE, READ_ONLY, ctypes.c_size_t(len(READ_ONLY))):
+    sys.exit("this kernel cannot make the file systems read-only")
+for hidden in filter(os.path.isdir, (b"/dev/shm", b"/run/dbus")):
+    if libc.mount(b"tmpfs", hidden, b"tmpfs", ctypes.c_ulong(0), None):
+        sys.exit("a temporary file system cannot be mounted")
+copy = shutil.copy(os.environ["CIB_file"], tempfile.mkdtemp(dir="/dev/shm"))
+os.execvpe(sys.argv[1], sys.argv[1:], os.environ | {"CIB_file": copy, "TMPDIR": "/dev/shm", "OCF_CHECK_LEVEL": "10"})
+"""
+"""A program that prepares a new mount namespace, and runs its arguments there. Pacemaker's tools need a writable CIB."""
+_CONFINED: Final = (
+    *("unshare", "--mount", "--pid", "--kill-child", sys.executable, "-IS", "-c", _READ_ONLY),
+    *("setpriv", "--bounding-set=-sys_admin,-sys_module,-sys_boot,-net_admin"),
+)
+
+
+def validate(host: Host, resource: str) -> Checked:
+    """Return what a resource's agent says of this host. Raises Failed."""
+    if os.geteuid():
+        return Checked(doubt="only root can run its agent")
+    with copy_of(host.state.cib) as file:
+        command = ("env", f"CIB_file={file}", *_CONFINED, "crm_resource", "--validate", f"--resource={resource}")
+        status, output = run(*command, seconds=VALIDATE_SECONDS)
+    if status == -1:
+        return Checked(doubt=f"its agent did not finish within {VALIDATE_SECONDS} s")
+    return interpret(host, status, output)
+
+
+def interpret(host: Host, status: int, output: str) -> Checked:
+    """Return the meaning of crm_resource's exit status and output."""
+    if not status:
+        return Checked()
+    complaints = re.findall(r"(?:ocf-exit-reason:|ERROR: )(.+)", output) or output.strip().splitlines()[-1:] or ["no reason"]
+    text = cut(complaints[0].rstrip(". "))[:200]
+    if "Read-only file system" in output or "Operation not permitted" in output:
+        return Checked(doubt="its agent cannot validate without changing this host")
+    paths = [path.rstrip(".:") for path in re.findall(r"(?<![\w/])/[^\s'\"\])!,]+", complaints[0])]
+    is_absent = any(not os.path.exists(path) for path in paths) or re.search("find command|(binary|program) not found", text)
+    if status == _NOT_INSTALLED and (not host.storage or (is_absent and not any(map(host.is_on_storage, paths)))):
+        return Checked(f"its agent reports: {text}")
+    return Checked(doubt=f"its agent rejects this host, which may be normal while it is passive ({text})")
