@@ -11,11 +11,11 @@ from typing import Any, Final
 
 from corosyncctl import ssh
 from corosyncctl.agent import portable
-from corosyncctl.agent.codec import Malformed, decode, encode
 from corosyncctl.agent.lock import ClusterLock
 from corosyncctl.agent.operations import INSPECT, Inspect
 from corosyncctl.agent.protocol import PROTOCOL, Envelope, HostFailure, Operation, Reply, Request
 from corosyncctl.agent.state import State
+from corosyncctl.cluster.codec import Malformed, decode, encode
 from corosyncctl.ssh import TargetHost
 from corosyncctl.tool import Failed, printable
 

@@ -21,11 +21,11 @@ from pathlib import Path
 from typing import Final
 
 from corosyncctl.agent.protocol import Proof
+from corosyncctl.cluster.restart_record import LOCK_FILE
 from corosyncctl.ssh import Reply, Session, Ssh, TargetHost
 from corosyncctl.tool import Failed, listed, printable
 from corosyncd.config import source
 
-LOCK_FILE: Final = ".corosyncctl.lock"
 STEP_FILE: Final = ".corosyncctl.step"
 LEASE_SECONDS: Final = 30
 """Seconds without a heartbeat after which a host releases the lock. It allows twice as long for the first heartbeat."""

@@ -97,7 +97,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         unclear_encryption=loaded.unclear_encryption,
         private=is_private(paths[0]),
         cloud=cloud.provider(),
-        workload=dependents.workload() if request.workload and snapshot and runs_pacemaker() else None,
+        workload=dependents.workload(snapshot) if request.workload and snapshot and runs_pacemaker() else None,
         pacemaker_stopped=request.probe and snapshot is not None and stored_cib.is_unserved(reader.PATIENT_SECONDS),
         cib=stored_cib.read() if request.details or request.dependents else None,
         pacemaker_files=host_files.read() if request.details or request.dependents else None,

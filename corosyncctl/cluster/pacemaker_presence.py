@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import grp
 import os
+from contextlib import suppress
 from typing import Final
 
 from coroipc.errors import CorosyncError
@@ -18,6 +20,13 @@ def runs_pacemaker() -> bool:
         return not os.environ.get("COROSYNC_INSTANCE") and is_listening("", UNIX_SOCKETS)
     except OSError:
         return False
+
+
+def is_pacemaker_client() -> bool:
+    """Return whether this user is in the group that may ask Pacemaker."""
+    with suppress(KeyError):
+        return grp.getgrnam("haclient").gr_gid in (os.getegid(), *os.getgroups())
+    return False
 
 
 def members_with_pacemaker(seconds: float) -> list[int] | None:

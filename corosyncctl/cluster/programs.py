@@ -45,7 +45,7 @@ def has_pacemaker_cluster() -> bool:
 def may_have_pacemaker_cluster() -> bool:
     """Like ``has_pacemaker_cluster``, but assume that the CIB exists if this user may not look for it."""
     folder = os.path.dirname(PACEMAKER_CIB)
-    if os.path.isdir(folder) and not os.access(folder, os.X_OK):
+    if any(os.path.isdir(path) and not os.access(path, os.X_OK) for path in (folder, os.path.dirname(folder))):
         return not os.environ.get("COROSYNC_INSTANCE") and "Pacemaker" in relying_on_fencing()
     return has_pacemaker_cluster()
 

@@ -9,6 +9,10 @@ from pathlib import Path
 from typing import Final
 
 FILE: Final = ".corosyncctl.restart"
+LOCK_FILE: Final = ".corosyncctl.lock"
+"""The cluster lock, which is empty unless a command holds it."""
+COMMAND_SECONDS: Final = 3600
+"""For how long a lock that was not released, as after a power failure, counts as a running command."""
 RESUME_SECONDS: Final = 86400
 """How long a rerun skips the nodes that an interrupted run has already restarted."""
 FORMER_MAINTENANCE: Final = "corosyncctl-former-maintenance-mode"
@@ -32,3 +36,12 @@ def is_pending(config: str) -> bool:
         return not (is_old and json.loads(path.read_bytes())["stage"] == "done")
     except (OSError, ValueError, LookupError, TypeError):  # Only root can read it, because it quotes the command of --run.
         return True
+
+
+def is_command_running(config: str) -> bool:
+    """Return whether a command, on any node, has taken the cluster lock on this host since it booted."""
+    try:
+        lock = path_of(config).with_name(LOCK_FILE).stat()
+    except OSError:
+        return False
+    return lock.st_size > 0 and time.time() - lock.st_mtime < min(COMMAND_SECONDS, time.clock_gettime(time.CLOCK_BOOTTIME))

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 from coroipc.errors import CorosyncError
 from corosyncctl.cluster.probe import STALL_SECONDS
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, Hung, time_limit
-from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.monitor.overview import observations_of
+from corosyncctl.diagnose.collect.observe import read_pacemaker
+from corosyncctl.monitor.overview import observations_of, with_services
 from corosyncctl.monitor.readings import DaemonMonitor, compare_files
 from corosyncctl.monitor.sampler import Sampler
 from corosyncctl.startup import collect_as_usual
@@ -33,7 +33,7 @@ def add_metrics(parser: argparse.ArgumentParser) -> None:
 def _metrics(options: argparse.Namespace) -> int:
     """Print the metrics. Return 0 even if the daemon is down, so that a textfile collector still replaces its file."""
     with needs("metrics"):
-        from corosyncctl.monitor.metrics import render
+        from corosyncctl.monitor.metrics import diagnosed, render
 
     reading, files, folder = None, None, ""
     with (
@@ -45,7 +45,7 @@ def _metrics(options: argparse.Namespace) -> int:
         reading, folder = retry_while_busy(connection.read, 3), connection.state_directory
     with suppress(CorosyncError, Hung), time_limit(ANSWER_SECONDS):
         files = compare_files(options.config, reading.snapshot)[0] if reading else None
-    found = diagnose(observations_of(reading, folder, files)).findings if reading else []
+    found = diagnosed(with_services(observations_of(reading, folder, files), read_pacemaker(reading.snapshot))) if reading else []
     sys.stdout.write(render(reading, files, found).decode())
     return 0
 

@@ -18,7 +18,6 @@ from rich.live import Live
 from rich.table import Table
 from rich.text import Text
 
-from coroipc.errors import CorosyncError
 from corosyncctl.agent.client import Agents
 from corosyncctl.agent.state import State
 from corosyncctl.cluster.reload_preview import KEY
@@ -27,7 +26,7 @@ from corosyncctl.cluster.verdict import verdict
 from corosyncctl.commands.services import alarm, service_lines, services_as_json
 from corosyncctl.config_files.edits import shared_settings
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
-from corosyncctl.diagnose.collect.observe import PacemakerReading, quickly, read_pacemaker, with_voting
+from corosyncctl.diagnose.collect.observe import PacemakerReading, quickly, read_pacemaker
 from corosyncctl.diagnose.collect.remote import survey, with_states
 from corosyncctl.diagnose.model import findings
 from corosyncctl.diagnose.model.findings import Finding, Severity
@@ -65,18 +64,23 @@ def show(options: argparse.Namespace) -> int:
     sampler = Sampler(options.config)
     sampler.start()
     with ThreadPoolExecutor(1) as pool:  # Leaving the block waits for Pacemaker's tools, so that none outlives the command.
-        workloads = _workloads(pool)
+        workloads = _workloads(pool, sampler)
         return _watch(lambda: _local(sampler, next(workloads)), WATCH_SECONDS, options.json)
 
 
-def _workloads(pool: ThreadPoolExecutor) -> Iterator[PacemakerReading]:
+def _workloads(pool: ThreadPoolExecutor, sampler: Sampler) -> Iterator[PacemakerReading]:
     """Yield Pacemaker's latest reply. Only the first is waited for."""
-    latest = pool.submit(read_pacemaker, patient=False).result()
+
+    def ask() -> PacemakerReading:
+        reading = sampler.current(READING_AGE)
+        return read_pacemaker(reading.snapshot) if reading else PacemakerReading(pacemakers=None)
+
+    latest = pool.submit(ask).result()
     while True:
         due = time.monotonic() + WORKLOAD_SECONDS
         while time.monotonic() < due:
             yield latest
-        asked = pool.submit(read_pacemaker, patient=False)
+        asked = pool.submit(ask)
         while not asked.done():
             yield latest
         latest = asked.result()
@@ -150,9 +154,7 @@ def _local(sampler: Sampler, pacemaker: PacemakerReading) -> Screen:
         error, found = sampler.error or "the daemon does not respond", overview.outage(sampler)
         data = {"schema": SCHEMA, "error": error} | findings.as_json(found)
         return Screen(Group(text(error, "red"), *_lines(found)), data, UNREACHABLE, (error, _signature(found)))
-    observed = pacemaker.added_to(overview.observe(sampler, reading))
-    with suppress(CorosyncError):  # The sampler reports a daemon that has stopped.
-        observed = with_voting(observed)
+    observed = overview.with_services(overview.observe(sampler, reading), pacemaker)
     view, workload, found = reading.snapshot, observed.workload, diagnose(observed).findings
     members = f"{len(view.nodes) - len(view.missing)} of {len(view.nodes)} nodes"
     head = f"{view.cluster} · {alarm(workload)}{members} · {verdict(view)} · {overview.margin(view)}"

@@ -17,7 +17,7 @@ from datetime import datetime
 from typing import IO, Final
 
 from coroipc.errors import CorosyncError
-from corosyncctl.agent.codec import decode, encode
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.cluster.handshakes import Handshake
 from corosyncctl.cluster.programs import output_of
 from corosyncctl.cluster.snapshot import ANSWER_SECONDS, ObservedLink, Snapshot, time_limit
@@ -106,6 +106,8 @@ def collect(config: str) -> dict[str, str]:
         "system_log_problem": system_log.problem,
         "workload": encode(observed.workload),
         "dependents": encode(observed.dependents),
+        "reader_failure": observed.reader_failure,
+        "is_changing": observed.is_changing,
         "pacemakers": observed.pacemakers,
         "pacemaker_stopped": bool(observed.stopped_pacemakers),
         "may_have_resources": observed.may_have_resources,
@@ -208,6 +210,8 @@ def observations_of(files: dict[str, str], events: list[Event] | None = None, pa
         stored_logs={here: SystemLog(parts, printable(observed.get("system_log_problem", _NO_SYSTEM_LOG)))},
         workload=decode(Workload, observed["workload"]) if observed.get("workload") else None,
         dependents=decode(Dependents, observed.get("dependents", {})),
+        reader_failure=printable(observed.get("reader_failure", "")),
+        is_changing=bool(observed.get("is_changing")),
         pacemakers=None if pacemakers is None else list(map(int, pacemakers)),
         stopped_pacemakers=[here] if observed.get("pacemaker_stopped") else [],
         may_have_resources=bool(observed.get("may_have_resources")),

@@ -53,6 +53,8 @@ class NodeLoss:
     """Why a question has no answer, as a clause."""
     moves: Mapping[str, Sequence[str]] = field(default_factory=dict)
     """The nodes on which each resource would be started or promoted."""
+    is_planned: bool = True
+    """False if the scheduler has failed, or has not finished."""
 
     @property
     def verdict(self) -> str:

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dlm, quorum_users, sbd
-from corosyncctl.pacemaker import reader, stored_cib, tools, view
+from corosyncctl.pacemaker import publication, reader, stored_cib, tools, view
 from corosyncctl.pacemaker.workload import Workload
 
 
@@ -27,9 +28,15 @@ def read() -> Dependents:
     )
 
 
-def workload(seconds: float = reader.PATIENT_SECONDS) -> Workload:
-    """Ask the running Pacemaker, and add what else on this host has a part in a failover."""
-    found = reader.read(seconds)
+def workload(snapshot: Snapshot, seconds: float = reader.PATIENT_SECONDS) -> Workload:
+    """Ask the running Pacemaker, and use the background reader's forecast while that is current."""
+    return with_facts(
+        reader.read(seconds, publication.read(publication.ring_id(snapshot.representative, snapshot.sequence)).placements)
+    )
+
+
+def with_facts(found: Workload) -> Workload:
+    """Add what else on this host has a part in a failover."""
     if not (found.failover and found.failover.dependents):
         return found
     facts = replace(quorum_users.read(), pacemaker=found.failover.dependents.pacemaker)

@@ -11,8 +11,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metri
 
 from corosyncctl.cluster.snapshot import ObservedNode
 from corosyncctl.cluster.verdict import expected_votes
-from corosyncctl.diagnose.model.findings import Finding, exit_status
-from corosyncctl.diagnose.model.observations import Files
+from corosyncctl.diagnose.analysis import failover
+from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.model.findings import exit_status
+from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.tool import printable
 
@@ -20,8 +22,11 @@ CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 _LINK: Final = ("peer", "peer_id", "link")
 METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "info": ("The local node and its daemon.", ("node_name", "node_id", "daemon")),
-    "finding": ("Findings of the diagnosis. Pacemaker's resources and fences are not observed.", ("id", "severity")),
-    "health": ("0 healthy, 1 degraded, 2 critical. Unlike corosyncctl status, it ignores Pacemaker's resources.", ()),
+    "finding": ("Findings of the diagnosis.", ("id", "severity")),
+    "health": ("0 healthy, 1 degraded, 2 critical, like the exit status of corosyncctl status.", ()),
+    "failover_ready": ("Whether the cluster would survive the loss of a node: 1 ready, 0 not, -1 unknown.", ("peer", "peer_id")),
+    "failover_obstacles": ("Obstacles to a failover, by rule, and by whether they are findings.", ("id", "is_failure")),
+    "resource_down": ("Whether a resource that should run does not.", ("resource",)),
     "quorate": ("Whether this partition has quorum.", ()),
     "votes": ("Votes in this partition.", ()),
     "votes_needed": ("Votes needed for quorum.", ()),
@@ -62,6 +67,7 @@ METRICS: Final[dict[str, tuple[str, Sequence[str]]]] = {
     "reload_refused": ("Whether this node refused the last reload.", ()),
 }
 """The help text and the labels other than ``cluster_name``, by metric name without ``corosync_``."""
+_READINESS: Final = {"ready": 1, "not ready": 0, "unknown": -1}
 Value = tuple[str, float | None, Sequence[str]]
 
 
@@ -73,12 +79,15 @@ class _Collector:
         return self._families
 
 
-def render(reading: Reading | None, files: Files | None, found: Sequence[Finding] = (), stalls: int | None = None) -> bytes:
-    """Return the text exposition format. Without a reading there is only ``corosync_up 0``."""
+def render(reading: Reading | None, files: Files | None, found: Iterable[Value] = (), stalls: int | None = None) -> bytes:
+    """Return the text exposition format. Without a reading there is only ``corosync_up 0``.
+
+    ``found`` is the result of ``diagnosed``.
+    """
     families: dict[str, GaugeMetricFamily | CounterMetricFamily] = {
         "up": GaugeMetricFamily("corosync_up", "Whether the daemon is running and responds.", int(reading is not None))
     }
-    for name, value, labels in (*_values(reading, files, stalls), *_diagnosis(found)) if reading else ():
+    for name, value, labels in (*_values(reading, files, stalls), *found) if reading else ():
         if value is not None and reading:
             if name not in families:
                 kind = CounterMetricFamily if name.endswith("_total") else GaugeMetricFamily
@@ -89,10 +98,19 @@ def render(reading: Reading | None, files: Files | None, found: Sequence[Finding
     return generate_latest(registry)
 
 
-def _diagnosis(found: Sequence[Finding]) -> Iterator[Value]:
-    yield "health", exit_status(found), ()
-    for labels, count in Counter((each.id, each.severity.name.lower()) for each in found).items():
-        yield "finding", count, labels
+def diagnosed(observed: Observations) -> list[Value]:
+    """Return the metrics of the diagnosis, the failover and the resources."""
+    found, losses, workload = diagnose(observed).findings, failover.losses(observed), observed.workload
+    findings = Counter((each.id, each.severity.name.lower()) for each in found)
+    obstacles = Counter((each.id, str(each.is_failure).lower()) for each in failover.obstacles(losses))
+    down = dict.fromkeys(workload.running, 0) | dict.fromkeys(workload.down, 1) if workload else {}
+    return [
+        ("health", exit_status(found), ()),
+        *(("finding", count, labels) for labels, count in findings.items()),
+        *(("failover_ready", _READINESS[loss.verdict], (loss.name, str(loss.id))) for loss in losses),
+        *(("failover_obstacles", count, labels) for labels, count in obstacles.items()),
+        *(("resource_down", value, (name,)) for name, value in down.items()),
+    ]
 
 
 def _values(reading: Reading, files: Files | None, stalls: int | None) -> Iterator[Value]:

@@ -8,12 +8,14 @@ from datetime import datetime
 from itertools import pairwise
 from typing import Any
 
+from coroipc.errors import CorosyncError
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.verdict import verdict
+from corosyncctl.diagnose.analysis import failover, resources
 from corosyncctl.diagnose.analysis.answer import last_incident
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.collect.events import recent
-from corosyncctl.diagnose.collect.observe import of_snapshot, without_daemon
+from corosyncctl.diagnose.collect.observe import PacemakerReading, of_snapshot, read_pacemaker, with_guard_facts, without_daemon
 from corosyncctl.diagnose.model.findings import Finding, Severity
 from corosyncctl.diagnose.model.observations import Files, Observations
 from corosyncctl.monitor.planned_stops import stopped_during
@@ -55,9 +57,17 @@ def _last_seen(memberships: Sequence[Membership], absent: Collection[int]) -> di
     }
 
 
-def findings(sampler: Sampler, reading: Reading) -> list[Finding]:
-    """Diagnose a reading."""
-    return diagnose(observe(sampler, reading)).findings
+def with_services(observed: Observations, pacemaker: PacemakerReading) -> Observations:
+    """Add Pacemaker's resources, and what the loss of a node is judged with."""
+    try:
+        return with_guard_facts(pacemaker.added_to(observed))
+    except CorosyncError:  # The daemon has just stopped. Without its timers, no verdict can be given.
+        return replace(observed, pacemakers=None)
+
+
+def observe_all(sampler: Sampler, reading: Reading) -> Observations:
+    """Return the input of a server's diagnosis. It never asks Pacemaker, so that its clients cannot run the scheduler."""
+    return with_services(observe(sampler, reading), read_pacemaker(reading.snapshot, may_ask=False))
 
 
 def outage(sampler: Sampler) -> list[Finding]:
@@ -94,11 +104,28 @@ def margin(snapshot: Snapshot) -> str:
     return f"can lose {counted(spare, 'vote')}"
 
 
+def _services(observed: Observations) -> dict[str, Any]:
+    """Return the lines of ``status`` on the resources and the failover, and the resources of each node by its id."""
+    workload, losses = observed.workload, failover.losses(observed)
+    running = workload.running.items() if workload else ()
+    known = workload and workload.failover and workload.failover.dependents and workload.failover.dependents.pacemaker
+    names = {number: node.name for number, node in known.nodes.items()} if known else {}
+    nodes = {number: [label for label, places in running if name in places] for number, name in names.items()}
+    verdicts = {loss.verdict for loss in losses}
+    return {
+        "resources": workload and resources.placement(workload),
+        "failover": failover.lines(losses),
+        "verdict": next((verdict for verdict in ("not ready", "unknown") if verdict in verdicts), "ready"),
+        "down": workload.down if workload else [],
+        "nodes": nodes,
+    }
+
+
 def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
     """Return the page's data."""
     snapshot = reading.snapshot
     memberships, history = sampler.past()
-    observed = observe(sampler, reading)
+    observed = observe_all(sampler, reading)
     latencies: dict[str, list[tuple[int, float | None]]] = {}
     for sample in (*history, reading):
         for node in sample.snapshot.nodes:
@@ -111,6 +138,7 @@ def as_json(sampler: Sampler, reading: Reading) -> dict[str, Any]:
         "verdict": verdict(snapshot).partition(": ")[2],
         "margin": margin(snapshot),
         "problems": [problem(finding) for finding in _link_warnings_last(diagnose(observed).findings)],
+        "services": _services(observed),
         "last_incident": " ".join(finding.summary for finding in last_incident(observed)),
         "latencies": latencies,
         "latency_gap_seconds": GAP_SECONDS,

@@ -71,8 +71,10 @@ def metrics_route(sampler: Sampler) -> Route:
 
     def scrape(_request: Request) -> Response:
         reading, compared = sampler.current(SCRAPE_AGE), sampler.files
-        found = cache.get((reading.time, compared), lambda: overview.findings(sampler, reading)) if reading else []
-        return Response(metrics.render(reading, compared, found, sampler.stalls), headers={"Content-Type": metrics.CONTENT_TYPE})
+        found = reading and cache.get((reading.time, compared), lambda: metrics.diagnosed(overview.observe_all(sampler, reading)))
+        return Response(
+            metrics.render(reading, compared, found or (), sampler.stalls), headers={"Content-Type": metrics.CONTENT_TYPE}
+        )
 
     return Route("/metrics", scrape)
 

@@ -36,23 +36,23 @@ _QUIET: Final = (Kind.CHOICE, Kind.PASSING, Kind.NO_MEMBER)
 Lifted = tuple[Restriction, ...]
 
 
-def predict(
+def placements(
     state: State, deadline: Deadline, settling: Collection[str], nodes: Sequence[str], allowed_outages: Collection[str] = ()
 ) -> list[NodeLoss]:
-    """Predict the loss of each of these online nodes. The partition must have no unclean node."""
+    """Predict where the resources run after the loss of each of these online nodes. No node may be unclean."""
     found = [NodeLoss(name, state.id_of(name)) for name in nodes]
-    if not state.wanted_roles:  # Pacemaker fences no node while it has nothing to manage.
-        return found
-    with ThreadPoolExecutor(1) as asking, ThreadPoolExecutor(PARALLEL_NODES) as pool:  # Neither question delays the other.
-        fences = asking.map(partial(_fence, state, fence_devices.read(state), deadline), found)
-        if not state.maintenance and (state.has_fence_device or not state.is_fencing_enabled):  # Otherwise nothing starts.
-            roles = [replace(role, may_stop=role.may_stop or role.is_among(allowed_outages)) for role in state.wanted_roles]
-            roles = _without_parked(state, roles, settling, deadline)
-            found = list(pool.map(partial(_place, state, roles, settling, deadline), found))
-        return [
-            replace(loss, obstacles=[*fence.obstacles, *loss.obstacles], unknown=fence.unknown or loss.unknown)
-            for fence, loss in zip(fences, found, strict=True)
-        ]
+    if not state.wanted_roles or state.maintenance or (state.is_fencing_enabled and not state.has_fence_device):
+        return found  # Nothing would start.
+    roles = [replace(role, may_stop=role.may_stop or role.is_among(allowed_outages)) for role in state.wanted_roles]
+    roles = _without_parked(state, roles, settling, deadline)
+    with ThreadPoolExecutor(PARALLEL_NODES) as pool:
+        return list(pool.map(partial(_place, state, roles, settling, deadline), found))
+
+
+def fences(state: State, deadline: Deadline, nodes: Sequence[str]) -> list[NodeLoss]:
+    """Predict whether each of these online nodes would be fenced. None need be while Pacemaker has nothing to manage."""
+    found, devices = [NodeLoss(name, state.id_of(name)) for name in nodes], fence_devices.read(state)
+    return [_fence(state, devices, deadline, loss) for loss in found] if state.wanted_roles else found
 
 
 def _fence(state: State, devices: Sequence[fence_devices.Device], deadline: Deadline, loss: NodeLoss) -> NodeLoss:
@@ -96,7 +96,7 @@ def _place(state: State, roles: Sequence[Role], settling: Collection[str], deadl
     try:
         outcome = forecast(state, deadline, required, loss.name)
     except Failed as failure:
-        return replace(loss, unknown=str(failure))
+        return replace(loss, unknown=str(failure), is_planned=False)
     before = {role.label: role.nodes for role in roles}
     moves = {it.label: new for it in outcome.roles if (new := sorted({*it.nodes} - {*before.get(it.label, it.nodes)}))}
     loss = replace(loss, tied=[role.label for role in outcome.without_node(roles) if role.may_stop and role.nodes], moves=moves)
@@ -155,7 +155,7 @@ def _obstacle(state: State, lost: str, roles: Sequence[Role], kind: Kind, causes
     remedies = [cause.remedy for cause in causes] or ["To see what keeps it off the other nodes, run: crm_mon -1 --neg-locations"]
     if kind is Kind.SETTING:
         remedies.append(f"If it may stop with {lost}, mark it: {_marking(state, roles)}")
-    name = NO_PACEMAKER if kind is Kind.NO_PACEMAKER else OUTAGE
+    name = {Kind.NO_PACEMAKER: NO_PACEMAKER, Kind.NO_MEMBER: "node-missing"}.get(kind, OUTAGE)
     return Obstacle(name, reason, "\n".join(dict.fromkeys(remedies)), is_failure=kind not in _QUIET)
 
 

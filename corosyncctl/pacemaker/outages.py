@@ -10,6 +10,7 @@ import time
 from collections.abc import Collection, Iterator
 from copy import deepcopy
 from typing import Final
+from weakref import WeakKeyDictionary
 from xml.etree.ElementTree import Element
 
 from coroipc.library import Deadline
@@ -22,6 +23,8 @@ from corosyncctl.pacemaker.workload import Outage
 
 SETTLE_SECONDS: Final = 30
 """How long after Pacemaker's last action an agent may take to set an attribute."""
+_forecasts: Final = WeakKeyDictionary[State, tuple[list[Role], bool]]()
+"""The background reader examines the same state until Pacemaker changes, and must not run the scheduler each time."""
 
 
 def find(state: State, deadline: Deadline) -> list[Outage]:
@@ -31,11 +34,14 @@ def find(state: State, deadline: Deadline) -> list[Outage]:
     down = [role for role in down if not (role.promoted and role.resource in stopped)]
     if not state.is_dc_online or not _outages(state, down) or not _stays_as_it_is(state, 0, deadline):
         return []
-    enabled = _with_all_enabled(state)
-    unplaced = forecast(state if enabled is None else state_in(enabled, deadline), deadline, down).without_node(down)
+    if state not in _forecasts:
+        enabled = _with_all_enabled(state)
+        outcome = forecast(state if enabled is None else state_in(enabled, deadline), deadline, down)
+        _forecasts[state] = outcome.without_node(down), enabled is not None
+    unplaced, has_disabled = _forecasts[state]
     # With nothing disabled, the others are about to start, unless the controller has given up, as after a failed unfencing.
     delay = controller.longest_delay(state)
-    has_given_up = unplaced != down and enabled is None and delay < deadline.left() and _stays_as_it_is(state, delay, deadline)
+    has_given_up = unplaced != down and not has_disabled and delay < deadline.left() and _stays_as_it_is(state, delay, deadline)
     return _outages(state, down if has_given_up else unplaced)
 
 

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import pwd
 import time
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Final
 from xml.etree.ElementTree import Element
@@ -22,6 +24,7 @@ from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.pacemaker import controller, losses, outages, restrictions, software, tools, view
 from corosyncctl.pacemaker.cib import is_true, last_action, state_of
 from corosyncctl.pacemaker.forecast import STOP_SECONDS, state_in
+from corosyncctl.pacemaker.publication import Placements, now
 from corosyncctl.pacemaker.state import State
 from corosyncctl.pacemaker.workload import Failover, UncleanNode, Workload
 from corosyncctl.tool import Failed, listed
@@ -41,51 +44,110 @@ FAILED_FENCES: Final = 2
 """The number of failed attempts from which a fence counts as blocked, even though Pacemaker is still retrying."""
 _CONTROLLERS: Final = ("pacemaker-controld", "crmd")
 
+Place = Callable[[State, Collection[str], Deadline], Sequence[NodeLoss]]
+"""A function like ``placements``."""
 
-def read(seconds: float = PATIENT_SECONDS) -> Workload:
-    """Ask this node's Pacemaker, which must be running. This takes at most ``seconds`` plus EXAMINE_SECONDS."""
-    deadline, state = Deadline(tools.SERVICE, seconds), None
+
+def fetch(seconds: float) -> tuple[State, Deadline]:
+    """Read the status within ``seconds``, and then the CIB. Also return the deadline for further questions. Raises Failed."""
+    deadline = Deadline(tools.SERVICE, seconds)
+    if (monitor := tools.read_monitor(seconds)) is None:
+        refused = "crm_mon failed: Pacemaker is starting or stopping, or this user may not ask it"
+        raise Failed(refused if deadline.left() else _too_late(seconds))
+    if monitor.find("summary/current_dc[@present='true']") is None:  # Until then, every unseen node is shown as unclean.
+        raise Failed("Pacemaker is electing its designated controller")
+    deadline = Deadline(tools.SERVICE, EXAMINE_SECONDS)
+    if (cib := tools.read_cib(EXAMINE_SECONDS / 2)) is None:  # It makes up to two attempts.
+        raise Failed("cibadmin failed" if deadline.left() else _too_late(EXAMINE_SECONDS))
+    return State(cib, monitor), deadline
+
+
+def _too_late(seconds: float) -> str:
+    return f"Pacemaker did not reply within {seconds:g} s"
+
+
+def read(seconds: float = PATIENT_SECONDS, known: Placements | None = None) -> Workload:
+    """Ask this node's Pacemaker, which must be running. This takes at most ``seconds`` plus EXAMINE_SECONDS.
+
+    The scheduler is run unless the ``known`` forecast is for the same input.
+    """
+
+    def place(state: State, settling: Collection[str], deadline: Deadline) -> Sequence[NodeLoss]:
+        if (
+            known
+            and known.key == input_key(state, settling)
+            and now() < known.expires
+            and all(it.is_planned for it in known.losses)
+        ):
+            return known.losses
+        return placements(state, settling, deadline)
+
     try:
-        if (monitor := tools.read_monitor(seconds)) is None:
-            raise Failed("crm_mon failed: Pacemaker is starting or stopping, or this user may not ask it")
-        if monitor.find("summary/current_dc[@present='true']") is None:  # Until then, every unseen node is shown as unclean.
-            raise Failed("Pacemaker is electing its designated controller")
-        seconds, deadline = EXAMINE_SECONDS, Deadline(tools.SERVICE, EXAMINE_SECONDS)
-        if (cib := tools.read_cib(seconds / 2)) is None:  # It makes up to two attempts.
-            raise Failed("cibadmin failed")
-        state = State(cib, monitor)
+        return examine(*fetch(seconds), place)
+    except Failed as failure:
+        return Workload(unknown=str(failure))
+
+
+def examine(state: State, deadline: Deadline, place: Place) -> Workload:
+    """Describe a live state. Raises Failed."""
+    seconds = round(deadline.left())
+    try:
         found = _examined(state, deadline)
     except Failed as failure:
         found = Workload(unknown=str(failure))
-    # A tool that was killed looks like one that has failed, or like a busy controller.
-    too_late = f"Pacemaker did not reply within {seconds:g} s"
-    if not deadline.left():
-        return Workload(unknown=too_late)
-    if state is None or found.unknown:
-        return found
-    return replace(found, failover=_failover(state, deadline))  # It comes last, so that a slow forecast hides no outage.
+    if found.unknown or not deadline.left():  # A tool that was killed looks like one that has failed, or a busy controller.
+        raise Failed(found.unknown if deadline.left() else _too_late(seconds))
+    return replace(found, failover=_failover(state, deadline, place, state.hosts))  # A slow forecast must hide no outage.
 
 
 def loss_of(name: str, number: int, allowed_outages: Collection[str]) -> NodeLoss:
     """Predict the loss of one node, with as much time as for a stop."""
-    if (state := tools.read_state()) is None:
-        return NodeLoss(name, number, unknown="it does not respond")
-    found = _failover(state, Deadline(tools.SERVICE, STOP_SECONDS), name, allowed_outages)
+    if (state := tools.read_state()) is None or name not in state.hosts:
+        return NodeLoss(name, number, unknown="it does not respond" if state is None else f"{name} has just left")
+    place = partial(placements, nodes=[name], allowed_outages=allowed_outages)
+    found = _failover(state, Deadline(tools.SERVICE, STOP_SECONDS), place, [name])
     return next(iter(found.losses), NodeLoss(name, number, unknown=found.unknown))
 
 
-def _failover(live: State, deadline: Deadline, only: str = "", allowed_outages: Collection[str] = ()) -> Failover:
-    outlook = Failover(ignores_quorum=live.ignores_quorum, dependents=Dependents(view.for_losses(live)))
+def placements(
+    live: State, settling: Collection[str], deadline: Deadline, nodes: Sequence[str] = (), allowed_outages: Collection[str] = ()
+) -> Sequence[NodeLoss]:
+    """Run the scheduler for the loss of each host, or of these ``nodes``. Raises Failed."""
+    state = state_in(live.cib, deadline)
+    _require_predictable(state)
+    if state.hosts != live.hosts:
+        raise Failed("a node has just joined or left")
+    return losses.placements(state, deadline, settling, nodes or state.hosts, allowed_outages)
+
+
+def unplanned(state: State, reason: str) -> list[NodeLoss]:
+    """Return the placements of a forecast that has failed."""
+    return [NodeLoss(name, state.id_of(name), unknown=reason, is_planned=False) for name in state.hosts]
+
+
+def input_key(state: State, settling: Collection[str]) -> str:
+    """Identify the input of a forecast. The count of updates begins again when Pacemaker restarts, but then actions are run."""
+    versions = (state.cib.get(name, "") for name in ("admin_epoch", "epoch", "num_updates", "dc-uuid", "have-quorum"))
+    return " ".join((*versions, str(last_action(state.cib)), *sorted(settling)))
+
+
+def _failover(state: State, deadline: Deadline, place: Place, nodes: Sequence[str]) -> Failover:
+    outlook = Failover(ignores_quorum=state.ignores_quorum, dependents=Dependents(view.for_losses(state)))
     try:
-        _require_predictable(live)
-        state = state_in(live.cib, deadline)
         _require_predictable(state)
     except Failed as failure:
         return replace(outlook, unknown=str(failure))
-    state.monitor.extend(live.monitor.iterfind("fence_history"))  # The fencer keeps that, and not the CIB.
     settling = restrictions.settling(state, _ring_formed(deadline) if state.offline_members else 0)
-    nodes = [name for name in state.hosts if only in (name, "")]
-    found = losses.predict(state, deadline, settling, nodes, allowed_outages)
+    with ThreadPoolExecutor(1) as pool:  # Neither question delays the other.
+        fences = pool.submit(losses.fences, state, deadline, nodes)
+        try:
+            placed = {loss.name: loss for loss in place(state, settling, deadline)}
+        except Failed as failure:
+            placed = {loss.name: loss for loss in unplanned(state, str(failure))}
+    found = []
+    for fence in fences.result():
+        loss = placed[fence.name]
+        found.append(replace(loss, obstacles=[*fence.obstacles, *loss.obstacles], unknown=fence.unknown or loss.unknown))
     host = software.Host(state, state.name_of(own_id()))
     return replace(outlook, losses=software.with_faults(found, host.name, software.faults_in(host.check(host.arriving(found)))))
 

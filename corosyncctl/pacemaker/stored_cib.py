@@ -17,8 +17,8 @@ from xml.etree import ElementTree
 
 from corosyncctl.cluster import init_system
 from corosyncctl.cluster.pacemaker_presence import runs_pacemaker
-from corosyncctl.cluster.programs import PACEMAKER_CIB, NoReply, has_pacemaker_cluster
-from corosyncctl.pacemaker import tools
+from corosyncctl.cluster.programs import PACEMAKER_CIB, NoReply, has_pacemaker_cluster, may_have_pacemaker_cluster
+from corosyncctl.pacemaker import publication, tools
 from corosyncctl.pacemaker.cib import properties
 from corosyncctl.tool import Failed
 
@@ -76,17 +76,22 @@ def read() -> StoredCib:
 
 def may_have_resources() -> bool:
     """Return whether Pacemaker is installed, and its CIB has resources or cannot be read by this user."""
-    return has_pacemaker_cluster() and (not os.access(FILE, os.R_OK) or read().has_resources)
+    return may_have_pacemaker_cluster() and (not os.access(FILE, os.R_OK) or read().has_resources)
 
 
 def is_unserved(seconds: float) -> bool:
     """Return whether this host has resources, and a Pacemaker that is neither running, starting nor masked.
 
-    It counts as starting if the init system does not reply within ``seconds``.
+    It counts as starting if the init system does not reply within ``seconds``. For a user who may not read the CIB, the
+    background reader's last word on it counts.
     """
-    if not has_pacemaker_cluster() or runs_pacemaker() or not read().has_resources:
+    is_hidden = may_have_pacemaker_cluster() and not os.access(FILE, os.R_OK)
+    has_resources = publication.HAD_RESOURCES.exists() if is_hidden else has_pacemaker_cluster() and read().has_resources
+    if not has_resources or runs_pacemaker():
         return False
     try:
+        if is_hidden and not init_system.is_running():  # It may not answer this user.
+            return False
         return init_system.is_left_stopped(tools.SERVICE, seconds) and not runs_pacemaker()
     except NoReply:
         return False
@@ -144,6 +149,7 @@ def set_aside() -> Path | None:
     names = itertools.chain(["bak"], (f"bak.{number}" for number in itertools.count(2)))
     shelf = next(path for name in names if not os.path.lexists(path := FILE.parent.with_suffix(f".{name}")))
     shelf.mkdir(0o700)
+    publication.HAD_RESOURCES.unlink(missing_ok=True)
     for file in _files_in(FILE.parent):  # The directory itself stays: it has Pacemaker's owner, and may be a mount point.
         shutil.move(file, shelf / file.name)
     return shelf
@@ -164,6 +170,7 @@ def delete(copies: Collection[StoredCib]) -> bool:
         # A further node marks the CIB of another cluster that had some of the same hosts.
         if former.has_resources and former.names_only(cib.nodes) and any(map(former.is_superseded_by, copies)):
             shutil.rmtree(shelf)
+    publication.HAD_RESOURCES.unlink(missing_ok=True)
     shared = {name for copy in copies for name in copy.secrets}
     secrets = (file for file in secret_files() if f"{file.parent.name}/{file.name}" in shared)
     for file in (*secrets, *FILE.parent.with_name("pengine").glob("pe-*"), *_files_in(FILE.parent)):

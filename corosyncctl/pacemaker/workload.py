@@ -84,6 +84,11 @@ class Workload:
     """None if the resources are unknown, or were read by 3.0.0 or earlier."""
 
     @property
+    def down(self) -> list[str]:
+        """The resources that should run and do not: those with an outage, and those that wait for a fence."""
+        return [*(outage.label for outage in self.outages), *(label for node in self.unclean for label in node.resources)]
+
+    @property
     def is_blocked(self) -> bool:
         """Whether a failover waits for a fence that will not succeed by itself."""
         return any(node.blocked for node in self.unclean)

@@ -397,5 +397,5 @@ def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_s
     cib, deadline = tools.read_cib(None), Deadline("test", 60)
     cib.find(".//nvpair[@name='target-role']").set("value", "Started")
     cib.find("status/node_state[@uname='b']//lrm_resource[@id='web']").set("shutdown-lock", "1")
-    found = losses.predict(forecast.state_in(cib, deadline), deadline, (), "abc")
+    found = losses.placements(forecast.state_in(cib, deadline), deadline, (), "abc")
     assert [list(loss.stranded) for loss in found] == [["web"], [], ["web"]]

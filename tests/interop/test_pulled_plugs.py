@@ -72,15 +72,16 @@ def test_what_only_a_host_can_see_is_reported(administrator):
         return [(finding["id"], finding["severity"]) for finding in hosts.json(host, f"status {options}")["diagnosis"]]
 
     assert complaints() == []
+    administrator.run("crm_resource --resource service --move --node node1 || :; crm_resource --wait")
     for device in ("fence-node1", "fence-node2"):  # Pacemaker then records nothing about node2.
         administrator.run(f"crm_resource --resource {device} --move --node node1 || :; crm_resource --wait")
     hosts.shell(second, f"rm {PASSWORD_FILE}; systemctl disable pacemaker")
-    assert complaints() == [("fencing", ["node2"]), ("boot", ["node1", "node2"])]
+    assert complaints() == [("failover", ["node1", "node2"]), ("fencing", ["node2"]), ("boot", ["node1", "node2"])]
     assert (hosts.history().running("service"), hosts.duplicates()) == ({hosts.holder().name}, [])
     assert hosts.history().find("off") == []
 
     hosts.shell(second, "systemctl stop pacemaker")
-    assert findings(first) == []
+    hosts.wait(lambda: findings(first) == [("failover-at-risk", "warn")], "the finding", first)
     assert findings(second) == findings(first, "--ssh") == [("pacemaker-stopped", "warn")]
     hosts.shell(first, "systemctl stop pacemaker")
     assert findings(first) == findings(second) == [("pacemaker-stopped", "critical")]

@@ -30,10 +30,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Two partitions of {{ $labels.cluster_name }} have quorum. Stop the services on one side; see corosyncctl status --ssh."
+      # While Pacemaker's state is read after a change, a series can be absent for a moment. That must not restart the wait.
+      - alert: CorosyncServiceDown
+        expr: >-
+          max without (severity) (max_over_time(corosync_finding{id=~"resource-down|failover-blocked|pacemaker-stopped", severity="critical"}[1m]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.id }}: a service is down. Run corosyncctl status there."
+      - alert: CorosyncFailoverAtRisk
+        expr: >-
+          max without (severity) (max_over_time(corosync_finding{id=~"failover-at-risk|pacemaker-stopped", severity="warn"}[2m]))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.id }}: a failover would fail. Run corosyncctl status there."
+      - alert: CorosyncFailoverSuspended
+        expr: >-
+          max without (id, is_failure) (max_over_time(corosync_failover_obstacles{id=~"outage|maintenance-mode|fencing-disabled", is_failure="false"}[5m]))
+        for: 4h
+        labels: {severity: warning}
+        annotations:
+          summary: "A standby, ban, maintenance or disabled fencing has ruled out a failover for hours. Run corosyncctl status on {{ $labels.instance }}."
       # The findings that no other rule covers.
       - alert: CorosyncFinding
         expr: >-
-          max without (severity) (corosync_finding{id=~"crash-loop|clients-refused|address-missing|no-carrier|name-unresolved|node-flapping|expected-votes-high"})
+          max without (severity) (corosync_finding{id=~"crash-loop|clients-refused|address-missing|no-carrier|name-unresolved|node-flapping|expected-votes-high|resources-unknown"})
         for: 1m
         labels: {severity: warning}
         annotations:

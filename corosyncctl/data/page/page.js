@@ -5,10 +5,12 @@ const POLL_MS = 250;
 // Long enough for a slow proxy. A server that is down is noticed immediately, and a hung daemon is reported by the server.
 const TIMEOUT_MS = 10000;
 const DENSE_NODES = 12;
+const SHOWN_SERVICES = 4;
 const COPIED_MS = 2000;
 const JOINING_SECONDS = 10;
 const NARROW_PIXELS = 900;
 const TONES = {member: "good", voting: "good", quorate: "good", stopped: "planned"};
+const FAILOVER_TONES = {ready: "good", "not ready": "warn", unknown: "muted"};
 const PERIODS = {unknown: "not observed", inquorate: "no quorum", absent: "missing", unreachable: "out of reach"};
 const SVG = "http://www.w3.org/2000/svg";
 
@@ -125,6 +127,12 @@ function linkCell(view, node, number) {
     element("span", {class: "loss warn"}, link.loss >= view.reported_loss ? `${Math.round(100 * link.loss)} % loss` : ""), ...problems);
 }
 
+// The row's details list all of them.
+function servicesCell(names) {
+  const shown = names.length > SHOWN_SERVICES ? [...names.slice(0, SHOWN_SERVICES - 1), `${names.length - SHOWN_SERVICES + 1} more`] : names;
+  return element("td", {class: "services"}, ...shown.length ? [element("span", {class: "name"}, shown.join(", "))] : []);
+}
+
 // Without quorum, this node is the isolated one, and the state of the missing nodes is unknown.
 function nodeHistory(view, node) {
   return view.memberships.map(([began, members], index) => {
@@ -179,10 +187,13 @@ function drawTable(view) {
   const row = (title, state, votes, ...rest) => element("tr", {},
     element("th", {scope: "row"}, ...title), element("td", {class: TONES[state[0]] ?? "bad"}, ...state),
     element("td", {class: "votes"}, votes), ...rest);
-  const wide = (text) => links.length ? [element("td", {colspan: links.length}, ...text ? [element("span", {class: "name muted"}, text)] : [])] : [];
+  const hasServices = Object.values(view.services.nodes).some((names) => names.length);
+  const columns = [...hasServices ? ["Services"] : [], ...links.map((number) => `Link ${number}`)];
+  const services = (node) => hasServices ? [servicesCell(view.services.nodes[node.id] ?? [])] : [];
+  const wide = (text) => columns.length ? [element("td", {colspan: columns.length}, ...text ? [element("span", {class: "name muted"}, text)] : [])] : [];
   // A row's name is a button that shows its details as text, for those who have no mouse.
   const opener = (key, ...title) => [element("button", {type: "button", class: "name", "data-row": key, "data-key": key, "aria-expanded": expanded.has(key)}, ...title)];
-  const details = (key, facts, spans) => expanded.has(key) ? [element("tr", {class: "details"}, element("td", {colspan: 4 + links.length},
+  const details = (key, facts, spans) => expanded.has(key) ? [element("tr", {class: "details"}, element("td", {colspan: 4 + columns.length},
     element("ul", {}, ...[...facts, ...spans.map(describe)].map((text) => element("li", {}, text)))))] : [];
   const nodeRows = (node) => {
     const spans = periods(view, nodeHistory(view, node));
@@ -190,12 +201,12 @@ function drawTable(view) {
     return [
       row(opener(`${node.id}`, node.name, " ", element("span", {class: "muted"}, note)),
         [nodeState(view, node), ...marks(view, (problem) => problem.nodes.includes(node.id))],
-        node.member ? node.votes ?? "" : "–", ...links.map((number) => linkCell(view, node, number)), timeline(view, spans)),
-      ...details(`${node.id}`, node.links.map((link) => `Link ${link.number}: ${link.address}`), spans)];
+        node.member ? node.votes ?? "" : "–", ...services(node), ...links.map((number) => linkCell(view, node, number)), timeline(view, spans)),
+      ...details(`${node.id}`, [...node.links.map((link) => `Link ${link.number}: ${link.address}`), ...view.services.nodes[node.id] ?? []], spans)];
   };
   const quorum = periods(view, quorumHistory(view));
   update(byId("head"), element("tr", {},
-    ...["Node", "State", "Votes", ...links.map((number) => `Link ${number}`)].map((title) => element("th", {scope: "col"}, title)),
+    ...["Node", "State", "Votes", ...columns].map((title) => element("th", {scope: "col"}, title)),
     element("th", {scope: "col"}, element("div", {class: "axis"},
       element("span", {}, `Since ${clock(view.time - timelineSeconds(view))}`), element("span", {}, stale ? `until ${clock(view.time)}` : "now")))));
   byId("nodes").className = snapshot.nodes.length > DENSE_NODES ? "dense" : "";
@@ -206,7 +217,7 @@ function drawTable(view) {
     row(opener("quorum", "Quorum"), [snapshot.quorate ? "quorate" : "no quorum"], snapshot.votes?.total ?? "", ...wide(""),
       timeline(view, quorum)),
     ...details("quorum", [], quorum));
-  update(byId("legend"), "Select a name to list its addresses and times. "
+  update(byId("legend"), "Select a name to list its addresses, services and times. "
     + `Plots show up to ${view.latency_seconds / 60} minutes of latency. MTU is knet's payload per packet. `
     + "Loss is the share of pings without a reply, so it counts both directions. "
     + "The timeline covers up to an hour: green is a member with quorum, blue was shut down cleanly, red is missing or without quorum, "
@@ -226,10 +237,11 @@ function fit() {
   } else classList.add("narrow");
 }
 
-function drawSummary({name, verdict, tone, margin = "", source = "", problems = [], incident = ""}) {
+function drawSummary({name, verdict, tone, margin = "", source = "", problems = [], incident = "", services = []}) {
   document.title = `${name}: ${verdict}`;
   byId("quorum").className = tone;
   for (const [id, text] of Object.entries({cluster: name, quorum: verdict, margin, source})) update(byId(id), text);
+  update(byId("services"), ...services.map(([text, style]) => element("p", {class: style}, text)));
   update(byId("problems"), ...problems.map((problem, index) => element("li", {class: problemTone(problem)},
     element("strong", {}, element("b", {class: `mark ${problemTone(problem)}`}, index + 1), problem.cause),
     " ", element("small", {class: "muted"}, problem.id),
@@ -238,16 +250,21 @@ function drawSummary({name, verdict, tone, margin = "", source = "", problems = 
 }
 
 function liveSummary(view) {
-  const {snapshot, problems} = view;
+  const {snapshot, problems, services} = view;
   const members = snapshot.nodes.filter((node) => node.member).length;
   const here = snapshot.nodes.find((node) => node.id === snapshot.node);
   const ring = `${snapshot.ring.representative.toString(16)}.${snapshot.ring.sequence.toString(16)}`;
   const [verdict, tone] = !snapshot.quorate ? ["No quorum", "bad"]
     : snapshot.stalled ? ["Quorate, but stalled", "bad"]
     : problems.some((problem) => problem.id === "split-brain-possible") ? ["Quorate, split brain possible", "bad"]
+    : problems.some((problem) => problem.id === "failover-blocked") ? ["Failover blocked", "bad"]
+    : services.down.length || problems.some((problem) => problem.severity === "critical" && problem.id === "pacemaker-stopped") ? ["Resource down", "bad"]
     : problems.length ? ["Quorate, degraded", "warn"] : ["Quorate", "good"];
   return {
     name: snapshot.cluster, verdict, tone, problems, incident: view.last_incident,
+    services: [
+      ...services.failover.map((line) => [line, line.startsWith(" ") ? "muted" : FAILOVER_TONES[services.verdict]]),
+      ...services.resources ? [[`Resources: ${services.resources}.`, services.down.length ? "bad" : ""]] : []],
     margin: [`${members} of ${snapshot.nodes.length} nodes`, view.verdict, view.margin].filter(Boolean).join(" · "),
     source: `As seen from ${here.name} (${view.daemon}) at ${clock(view.time)} · ring ${ring} · times are in ${zone.name}`,
   };

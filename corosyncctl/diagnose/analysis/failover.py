@@ -68,12 +68,15 @@ def _present_faults(observed: Observations) -> Iterator[Obstacle]:
 
 
 def _is_reported(observed: Observations, obstacle: Obstacle) -> bool:
-    """Return whether another finding has the same cause. That of an outage names all failures, and a missing fence device."""
+    """Return whether another finding has the same cause. That of an outage names all failures, and a missing fence device.
+
+    A stop or a restart ends Pacemaker a moment before the daemon, and nothing in the CIB shows that it is under way.
+    """
     outages = observed.workload.outages if observed.workload else ()
     if obstacle.id == NO_FENCE:
         return any(outage.needs_fence_device for outage in outages)
     if obstacle.id == NO_PACEMAKER:
-        return bool(outages or observed.stopped_pacemakers or observed.restarting)
+        return bool(outages or observed.stopped_pacemakers or observed.restarting or observed.is_changing)
     return obstacle.id in (OUTAGE, "") and bool(outages)
 
 

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from corosyncctl.agent.codec import decode
+from corosyncctl.cluster.codec import decode
 from corosyncctl.diagnose.analysis.failover import combined
 from corosyncctl.diagnose.checks.catalog import RULES
 from corosyncctl.diagnose.checks.readiness import compare_boots, result_of

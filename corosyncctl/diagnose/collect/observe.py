@@ -19,7 +19,7 @@ from corosyncctl.cluster import restart_record
 from corosyncctl.cluster.flight_record import ASK_SECONDS, state_directory
 from corosyncctl.cluster.handshakes import listen
 from corosyncctl.cluster.node_list import setting
-from corosyncctl.cluster.pacemaker_presence import PACEMAKER_CIB, members_with_pacemaker, runs_pacemaker
+from corosyncctl.cluster.pacemaker_presence import PACEMAKER_CIB, is_pacemaker_client, members_with_pacemaker, runs_pacemaker
 from corosyncctl.cluster.prediction import voting_values
 from corosyncctl.cluster.snapshot import NOT_RESPONDED, Hung, Snapshot, take_probed, time_limit
 from corosyncctl.cluster.unconfigured import Outline
@@ -68,7 +68,7 @@ def quickly(config: str = "") -> Observations:
     observed = _with_own_example(_with_surroundings(observed, snapshot), config)
     doubtful = [node for node in snapshot.nodes if not node.member or not all(link.connected for link in node.links)]
     observed = _probed(observed, snapshot) if 0 < len(doubtful) <= PROBED_NODES else observed
-    return read_pacemaker(patient=False).added_to(with_voting(observed))
+    return read_pacemaker(snapshot, patient=False).added_to(with_guard_facts(observed))
 
 
 class PacemakerReading(NamedTuple):
@@ -78,39 +78,48 @@ class PacemakerReading(NamedTuple):
     pacemakers: Collection[int] | None = ()
     is_stopped: bool = False
     may_have_resources: bool = False
+    reader_failure: str = ""
 
     def added_to(self, observed: Observations) -> Observations:
         """Return the observations with this reading."""
         stopped = [observed.here] if self.is_stopped else []
         observed = replace(observed, workload=self.workload, may_have_resources=self.may_have_resources)
-        return replace(observed, pacemakers=self.pacemakers, stopped_pacemakers=stopped)
+        return replace(observed, pacemakers=self.pacemakers, stopped_pacemakers=stopped, reader_failure=self.reader_failure)
 
 
-def read_pacemaker(*, patient: bool) -> PacemakerReading:
-    """Ask Pacemaker for its resources. If it does not run on this host, find out whether it should, and where it does."""
+def read_pacemaker(snapshot: Snapshot, *, patient: bool = False, may_ask: bool = True) -> PacemakerReading:
+    """Return Pacemaker's resources. If it does not run on this host, find out whether it should, and where it does.
+
+    Root asks Pacemaker. Other users get what the background reader has left, and ask only if they may and it has nothing.
+    """
     if runs_pacemaker():
+        from corosyncctl.pacemaker import publication
+
+        found = publication.read(publication.ring_id(snapshot.representative, snapshot.sequence))
+        if not may_ask or (os.geteuid() and not (found.workload.unknown and is_pacemaker_client())):
+            return PacemakerReading(found.workload, reader_failure=found.failure)
         from corosyncctl.host import dependents
         from corosyncctl.pacemaker import reader
 
-        return PacemakerReading(dependents.workload(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS))
+        workload = reader.read(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS, found.placements)
+        return PacemakerReading(dependents.with_facts(workload), reader_failure=found.failure)
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
     is_stopped = may_have_resources = False
-    if os.path.exists(PACEMAKER_CIB):
+    folder = os.path.dirname(PACEMAKER_CIB)
+    if os.path.isdir(os.path.dirname(folder)):
         from corosyncctl.pacemaker import stored_cib
 
         is_stopped, may_have_resources = stored_cib.is_unserved(ASK_SECONDS), stored_cib.may_have_resources()
-    elif os.path.isdir(os.path.dirname(PACEMAKER_CIB)):
-        from corosyncctl.cluster.programs import may_have_pacemaker_cluster
-
-        may_have_resources = may_have_pacemaker_cluster()
     return PacemakerReading(None, members_with_pacemaker(ASK_SECONDS), is_stopped, may_have_resources)
 
 
-def with_voting(observed: Observations) -> Observations:
+def with_guard_facts(observed: Observations) -> Observations:
     """Add what the guard needs to judge the loss of a node, apart from Pacemaker. Raises CorosyncError."""
     with Cmap(timeout=ASK_SECONDS) as cmap:
-        return replace(observed, voting=voting_values(cmap), dependents=Dependents() if runs_pacemaker() else quorum_users.read())
+        observed = replace(observed, voting=voting_values(cmap))
+    is_changing = restart_record.is_command_running(observed.snapshot.config_file if observed.snapshot else "")
+    return replace(observed, dependents=Dependents() if runs_pacemaker() else quorum_users.read(), is_changing=is_changing)
 
 
 def thoroughly(config: str = "") -> Observations:
@@ -132,7 +141,9 @@ def thoroughly(config: str = "") -> Observations:
             events = _log(partial(setting, cmap))
     loaded = load(source.specified(config) or snapshot.config_file, hint=str(observed.here), host=host_facts(snapshot))
     files = files_of(loaded, snapshot)
-    observed = read_pacemaker(patient=True).added_to(with_voting(replace(observed, uptimes={observed.here: uptime()})))
+    observed = read_pacemaker(snapshot, patient=True).added_to(
+        with_guard_facts(replace(observed, uptimes={observed.here: uptime()}))
+    )
     return replace(
         observed, records={observed.here: events} if events else {}, files={observed.here: files} if files else {}, loaded=loaded
     )

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 
-from corosyncctl.agent.codec import decode, encode
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.cluster.unconfigured import Unconfigured
 from corosyncctl.diagnose.model.observations import Files, Observations

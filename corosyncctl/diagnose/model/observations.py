@@ -169,6 +169,10 @@ class Observations:
     """votequorum's keys and the timers in force, with which the loss of a node is judged."""
     dependents: Dependents = field(default_factory=Dependents)
     """The running sbd, DLM and HA manager of a host without Pacemaker. Otherwise they come with the workload."""
+    reader_failure: str = ""
+    """Why the background reader of Pacemaker has had no answer for too long, as a clause."""
+    is_changing: bool = False
+    """Whether a command that changes the cluster, such as a restart, is under way."""
     workloads: Mapping[int, Workload] = field(default_factory=dict)
     """What each member's Pacemaker has replied, if the other nodes were queried."""
     unconfigured: Mapping[int, Unconfigured] = field(default_factory=dict)

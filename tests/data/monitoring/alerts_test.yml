@@ -232,3 +232,30 @@ tests:
       - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
         eval_time: 22m
         exp_samples: [{labels: '{alertname="CorosyncFinding", instance="a", id="crash-loop"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_finding{instance="a", id="resource-down", severity="critical"}', values: _x19 1x39}
+      - {series: 'corosync_finding{instance="b", id="resource-down", severity="critical"}', values: _x19 1 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 18m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 22m
+        exp_samples: [{labels: '{alertname="CorosyncServiceDown", instance="a", id="resource-down"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_finding{instance="a", id="failover-at-risk", severity="warn"}', values: _x19 1x2 stale 1x30}
+      - {series: 'corosync_finding{instance="b", id="failover-at-risk", severity="warn"}', values: _x19 1x1 stale}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 18m, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{alertname="CorosyncFailoverAtRisk", instance="a", id="failover-at-risk"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'corosync_failover_obstacles{instance="a", id="outage", is_failure="false"}', values: _x19 1x99 stale 1x200}
+      - {series: 'corosync_failover_obstacles{instance="b", id="quorum", is_failure="false"}', values: 1x320}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4h, exp_samples: []}
+      - expr: count without (alertstate, severity) (ALERTS{alertstate="firing"})
+        eval_time: 4h30m
+        exp_samples: [{labels: '{alertname="CorosyncFailoverSuspended", instance="a"}', value: 1}]

@@ -52,6 +52,7 @@ def no_cib(monkeypatch):
     """Keep the commands from moving or deleting this machine's CIB, and Pacemaker's key."""
     monkeypatch.setattr(host_files, "KEY_FILE", Path("/nonexistent/pacemaker/authkey"))
     monkeypatch.setattr(stored_cib, "FILE", Path("/nonexistent/cib/cib.xml"))
+    monkeypatch.setattr(stored_cib.publication, "HAD_RESOURCES", Path("/nonexistent/had-resources"))
 
 
 @pytest.fixture

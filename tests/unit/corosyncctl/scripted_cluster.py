@@ -5,8 +5,8 @@ import hashlib
 import json
 
 from corosyncctl.agent import client, lock
-from corosyncctl.agent.codec import decode, encode
 from corosyncctl.agent.protocol import HostFailure
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.cluster.prediction import weights
 from corosyncctl.cluster.snapshot import ObservedLink, ObservedNode, Snapshot, Votes
 from corosyncctl.cluster.timers import Timers

@@ -13,8 +13,8 @@ from corosyncctl import ssh
 from corosyncctl.__main__ import main
 from corosyncctl.agent import operations
 from corosyncctl.agent.client import Agents
-from corosyncctl.agent.codec import decode, encode
 from corosyncctl.agent.protocol import HostFailure
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.commands.agent import HANDLERS
 from corosyncctl.ssh import TargetHost
 from corosyncd import OLDEST_RELEASE

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from corosyncctl.__main__ import main
-from corosyncctl.agent.codec import decode, encode
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.commands import agent
 from corosyncctl.pacemaker import stored_cib
 from corosyncd.config import source

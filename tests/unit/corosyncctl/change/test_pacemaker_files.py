@@ -9,7 +9,7 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.agent import client
-from corosyncctl.agent.codec import decode, encode
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.commands import agent
 from corosyncctl.pacemaker import host_files
 from tests.unit.corosyncctl.scripted_cluster import scripted

@@ -6,10 +6,10 @@ import pytest
 
 from corosyncctl.__main__ import main
 from corosyncctl.agent import client
-from corosyncctl.agent.codec import decode
 from corosyncctl.agent.session import ClusterSession
 from corosyncctl.change import inspection
 from corosyncctl.cluster import programs
+from corosyncctl.cluster.codec import decode
 from corosyncctl.commands import agent
 from corosyncd.config import source
 from tests.support.packaged_example import EXAMPLE, record_in_dpkg

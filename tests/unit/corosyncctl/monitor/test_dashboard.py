@@ -16,5 +16,5 @@ def test_summary_panels_show_only_the_present_and_are_red_without_data():
 
 
 def test_the_alert_on_findings_names_existing_ids():
-    (names,) = re.findall(r'corosync_finding\{id=~"([^"]+)"', (DATA / "alerts.yml").read_text())
+    names = "|".join(re.findall(r'corosync_finding\{id=~"([^"]+)"', (DATA / "alerts.yml").read_text()))
     assert set(names.split("|")) <= IDS.keys()

@@ -12,7 +12,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from corosyncctl.agent.codec import decode, encode
+from corosyncctl.cluster.codec import decode, encode
 from corosyncctl.commands import status
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
 from corosyncctl.diagnose.analysis.resources import placement

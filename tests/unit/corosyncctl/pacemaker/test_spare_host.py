@@ -7,7 +7,7 @@ from xml.etree.ElementTree import fromstring
 
 import pytest
 
-from corosyncctl.agent.codec import encode
+from corosyncctl.cluster.codec import encode
 from corosyncctl.commands.services import loss_as_json
 from corosyncctl.diagnose.checks import all_nodes, readiness, shared_files
 from corosyncctl.diagnose.checks.measurements import HostMeasurements

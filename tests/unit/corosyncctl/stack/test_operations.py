@@ -10,12 +10,12 @@ import pytest
 
 from coroipc.errors import LibraryError
 from corosyncctl.__main__ import main
-from corosyncctl.agent.codec import encode
 from corosyncctl.agent.operations import Done, Inspect
 from corosyncctl.agent.protocol import Message
 from corosyncctl.change import inspection
 from corosyncctl.change.uploads import ADDED_MARK
 from corosyncctl.cluster import init_system, restart_record
+from corosyncctl.cluster.codec import encode
 from corosyncctl.guard.facts import Pacemaker, PacemakerNode, Role
 from corosyncctl.host import dlm, shutdown
 from corosyncctl.pacemaker.state import State as PacemakerState

@@ -137,6 +137,14 @@ def test_a_stopped_pacemaker_is_critical_if_no_member_runs_it(observed, severiti
     assert [finding.severity.name for finding in diagnose(observed).findings if finding.id == "pacemaker-stopped"] == severities
 
 
+def test_a_spare_without_pacemaker_is_a_finding_unless_a_command_or_another_finding_explains_it():
+    offline = Obstacle("pacemaker-offline", "without n1, web would run nowhere (Pacemaker is not running on n2)")
+    observed = case(view(), workload=pacemaker(NodeLoss("n1", 1, [offline])))
+    assert ids(observed) == ["failover-at-risk"]
+    assert ids(replace(observed, stopped_pacemakers=[2])) == ["pacemaker-stopped"]
+    assert (ids(replace(observed, is_changing=True)), verdicts(replace(observed, is_changing=True))[0]) == ([], "not ready")
+
+
 def test_no_node_is_ready_while_pacemaker_is_stopped_on_all():
     assert set(verdicts(case(view(), stopped_pacemakers=[1]))) == {"not ready"}
 
@@ -159,7 +167,7 @@ def test_resources_that_no_pacemaker_runs_yet_are_not_ready(cib, may_look, verdi
     monkeypatch.setattr(programs.os, "access", lambda *_: may_look)
     monkeypatch.setattr(observe, "runs_pacemaker", lambda: False)
     monkeypatch.setattr(observe, "members_with_pacemaker", lambda _: [])
-    observed = observe.read_pacemaker(patient=False).added_to(case(view()))
+    observed = observe.read_pacemaker(view()).added_to(case(view()))
     assert (set(verdicts(observed)), ids(observed)) == ({verdict}, [])
 
 
