@@ -117,5 +117,4 @@ class Owners:
         world.at(world.now + world.random.choice((0.0, 0.05, 0.5)), self._release, user)
 
     def _release(self, user):
-        user.request.ended = True
-        user.process.wake()
+        user.process.release_lock(user.request)

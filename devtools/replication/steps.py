@@ -75,8 +75,7 @@ def ask(world, node, name="lock", grace=FAILURE_TIMEOUT, waits=True):
 
 
 def release(world, node, request):
-    request.ended = True
-    world[node].wake()
+    world[node].release_lock(request)
 
 
 def write(world, node, key, value, ephemeral=False, revision=None):

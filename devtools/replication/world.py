@@ -81,6 +81,13 @@ class Process:
     def request_lock(self, *arguments, **options):
         return self.state.requests.add(*arguments, **options)
 
+    def release_lock(self, request):
+        if self.old:
+            request.ended = True
+        else:
+            request.release()
+        self.wake()
+
     def _write(self, record, done):
         self._unsynced = record
         world = self.world

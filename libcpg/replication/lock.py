@@ -17,7 +17,7 @@ from coroipc.errors import BadOperation, InvalidParameter
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.dictionary import AsyncReplicatedDictionary, ReplicatedDictionary
 from libcpg.replication.errors import NotApplied
-from libcpg.replication.lock_blocks import AcquireCall, Block
+from libcpg.replication.lock_blocks import AcquireCall, Scopes
 from libcpg.replication.lock_conditions import is_held
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.state.commands import encode_key
@@ -44,11 +44,8 @@ class _Lock:
         self._requests.declare(has_locks=True)
         self._replica, self._name, self._on_lost = replica, name, on_lost
         self._grace = None if grace is None else float(grace)  # Compiled code accepts no other kind of number.
-        self._blocks: list[Block] = []
-        """The open blocks. There can be several, since another task may enter one after the lock has been lost."""
+        self._scopes = Scopes(replica, name)
         self._request: Request | None = None
-        self._call: AcquireCall | None = None
-        """The call that has acquired the lock, until it is released or becomes a block."""
         self._beginning = threading.Lock()
 
     @property
@@ -71,19 +68,12 @@ class _Lock:
 
     def release(self) -> None:
         """Give up the lock without waiting for a confirmation. It does nothing if the lock is not held."""
-        self._end_call()
+        self._scopes.close_call()
         request = self._request
         if request is not None and not request.ended and not self._replica._is_inherited:
             if not request.token or is_held(self._replica, request):  # The replica ends a lost lock, and reports the loss.
-                request.ended = True
-                for block in self._blocks[:]:
-                    block.was_released |= block.token == request.token
+                request.release()
             self._wake()
-
-    def _end_call(self) -> None:
-        call, self._call = self._call, None
-        if call is not None:
-            call.is_open = False
 
     def _wake(self) -> None:
         raise NotImplementedError
@@ -108,18 +98,13 @@ class _Lock:
         return request
 
     def _enter(self, token: int) -> int:
-        self._blocks.append(Block(self._replica, self._name, token))
-        self._end_call()
+        self._scopes.open_block(token, self._requests.granted.get(token))
         return token
 
     def _exit(self) -> None:
         """Close the caller's block, or else the oldest, and release the lock unless it is now another block's."""
-        if blocks := self._blocks[:]:
-            block = next((each for each in reversed(blocks) if each.was_entered_here()), blocks[0])
-            self._blocks.remove(block)
-            block.was_released |= block.token == self.token
-            block.close()
-        if self._request is None or all(each.token != self._request.token for each in self._blocks[:]):
+        self._scopes.close_block()
+        if self._request is None or not self._scopes.has_block_for(self._request.token):
             self.release()
 
     def _find_holder(self, state: DictionaryState) -> Holder | None:
@@ -153,8 +138,7 @@ class _Lock:
 
     def _outcome(self, request: Request, call: AcquireCall, wait: bool) -> int | None:
         if request.token:
-            self._call = call
-            call.open()
+            self._scopes.open_call(call)
             return request.token
         if request.error is not None:
             raise request.error
@@ -239,7 +223,7 @@ class Lock(_Lock):
         try:
             for condition, limit in self._phases(request, timeout, wait):
                 self._wait(condition, limit, poll=1.0)
-            token = self._outcome(request, AcquireCall(self._replica, self._name), wait)
+            token = self._outcome(request, AcquireCall(self._scopes), wait)
         finally:
             if token is None:
                 self.release()
@@ -293,12 +277,12 @@ class AsyncLock(_Lock):
     @_coroutine_function
     def acquire(self, timeout: float | None = None) -> Coroutine[Any, Any, int]:
         """``Lock.acquire`` for asyncio."""
-        return cast("Coroutine[Any, Any, int]", self._acquire(AcquireCall(self._replica, self._name), timeout, wait=True))
+        return cast("Coroutine[Any, Any, int]", self._acquire(AcquireCall(self._scopes), timeout, wait=True))
 
     @_coroutine_function
     def try_acquire(self, timeout: float | None = TIMEOUT) -> Coroutine[Any, Any, int | None]:
         """``Lock.try_acquire`` for asyncio."""
-        return self._acquire(AcquireCall(self._replica, self._name), timeout, wait=False)
+        return self._acquire(AcquireCall(self._scopes), timeout, wait=False)
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
         """``Lock.wait_lost`` for asyncio."""

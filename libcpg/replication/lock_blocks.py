@@ -10,28 +10,72 @@ from contextvars import ContextVar
 from typing import Final
 from weakref import ref
 
+from libcpg.replication.upkeep.lock_requests import Phase, Request
+
 _blocks: Final[ContextVar[tuple[Block, ...]]] = ContextVar("lock_blocks", default=())
 _probe: Final[ContextVar[None]] = ContextVar("lock_blocks_probe")
 _calls: Final[ContextVar[tuple[ref[AcquireCall], ...]]] = ContextVar("lock_acquire_calls", default=())
 
 
+class Scopes:
+    """The open blocks and the open call of one lock object. They can outlast a hold, whose end only its ``Request`` records."""
+
+    def __init__(self, replica: object, name: str) -> None:
+        self.replica, self.name = replica, name
+        self._blocks: list[Block] = []
+        """There can be several, since another task may enter one after the lock has been lost."""
+        self._call: AcquireCall | None = None
+
+    def is_open(self, scope: Block | AcquireCall) -> bool:
+        return scope is self._call or scope in self._blocks
+
+    def has_block_for(self, token: int) -> bool:
+        return any(block.token == token for block in self._blocks[:])
+
+    def open_call(self, call: AcquireCall) -> None:
+        """Note a grant, which supersedes the context's earlier grants of the same lock."""
+        for earlier in open_calls(self.replica):
+            if earlier.name == self.name:
+                earlier.scopes.close_call()
+        self._call = call
+
+    def close_call(self) -> None:
+        self._call = None
+
+    def open_block(self, token: int, request: Request | None) -> None:
+        """Turn the open call into a block of the current context."""
+        block = Block(self, token, request)
+        self._blocks.append(block)
+        _blocks.set((*(other for other in enclosing_blocks() if not block.replaces(other)), block))
+        self.close_call()
+
+    def close_block(self) -> None:
+        """Close the caller's block, or else the oldest."""
+        if blocks := self._blocks[:]:
+            self._blocks.remove(next((block for block in reversed(blocks) if block.was_entered_here()), blocks[0]))
+            _blocks.set(enclosing_blocks())
+
+
 class Block:
     """One execution of a block. The tasks that it starts inherit it, and keep it after it has ended until they enter another."""
 
-    def __init__(self, replica: object, name: str, token: int) -> None:
-        self.replica, self.name, self.token = replica, name, token
-        self.is_open = True
-        self.was_released = False
-        """Whether its lock was given up while it was held, rather than lost."""
+    def __init__(self, scopes: Scopes, token: int, request: Request | None) -> None:
+        """``request`` is None if the hold was over before the block began."""
+        self._scopes, self._request = scopes, request
+        self.replica, self.name, self.token = scopes.replica, scopes.name, token
         self._entry = _probe.set(None)
-        _blocks.set((*(block for block in enclosing_blocks() if not self._replaces(block)), self))
 
-    def _replaces(self, other: Block) -> bool:
+    @property
+    def is_open(self) -> bool:
+        return self._scopes.is_open(self)
+
+    def replaces(self, other: Block) -> bool:
         """Return whether an inherited block is over. One that has lost its lock is over only for a task that has that lock again.
 
         Tasks also inherit blocks by accident: before Python 3.15, a server's connection passes one request's on to the next.
         """
-        return not other.is_open and (other.was_released or (other.replica is self.replica and other.name == self.name))
+        was_released = other._request is not None and other._request.phase is Phase.RELEASED
+        return not other.is_open and (was_released or (other.replica is self.replica and other.name == self.name))
 
     def was_entered_here(self) -> bool:
         """Return whether the current context entered the block, rather than inherited it. Only that one can reset a variable."""
@@ -42,26 +86,18 @@ class Block:
         self._entry = _probe.set(None)
         return True
 
-    def close(self) -> None:
-        self.is_open = False
-        _blocks.set(enclosing_blocks())
-
 
 class AcquireCall:
     """One call of ``acquire`` or ``try_acquire``. Contexts refer to it weakly, so it ends when its lock object drops it."""
 
-    def __init__(self, replica: object, name: str) -> None:
-        self.replica, self.name = replica, name
-        self.is_open = False
-        """True from the grant until the release. A loss does not end it, since the job may not have noticed that."""
+    def __init__(self, scopes: Scopes) -> None:
+        self.scopes, self.replica, self.name = scopes, scopes.replica, scopes.name
         _calls.set((*(reference for reference in _calls.get() if reference() is not None), ref(self)))
 
-    def open(self) -> None:
-        """Note the grant, which supersedes the context's earlier grants of the same lock."""
-        for earlier in open_calls(self.replica):
-            if earlier.name == self.name:
-                earlier.is_open = False
-        self.is_open = True
+    @property
+    def is_open(self) -> bool:
+        """True from the grant until the release. A loss does not end it, since the job may not have noticed that."""
+        return self.scopes.is_open(self)
 
 
 def enclosing_blocks() -> tuple[Block, ...]:

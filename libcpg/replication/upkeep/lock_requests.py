@@ -8,6 +8,7 @@ from __future__ import annotations
 import math
 from collections import deque
 from collections.abc import Callable, Collection
+from enum import IntEnum
 from functools import partial
 from itertools import count
 from typing import Final
@@ -31,8 +32,21 @@ _TRANSIENT: Final = (State.READY, State.RECOVERING, State.NO_MAJORITY, State.DIS
 """The states in which only its lease ends a lock."""
 
 
+class Phase(IntEnum):
+    """How far a request has got towards its end. It only advances."""
+
+    ACTIVE = 0
+    """The request awaits or holds its lock."""
+    OVERDUE = 1
+    """Its lease was seen to have run out, and the replica has yet to report the loss."""
+    RELEASED = 2
+    """The application has given it up."""
+    FAILED = 3
+    """The replica has ended it, with a loss or an error."""
+
+
 class Request:
-    """A request for a lock, valid until it is released or lost. Any thread may read it, and set ``ended``."""
+    """A request for a lock. Its ``phase`` alone says whether the hold is over. Any thread may read it, and call ``release``."""
 
     def __init__(
         self, number: int, name: str, grace: float | None, notify: Callable[[Request], object], waits: bool, due: deque[int]
@@ -45,10 +59,9 @@ class Request:
         """Whether the lock was found to be taken. Unless the request ``waits``, it is not in the queue."""
         self.claiming = False
         """Whether the request has reached the head of the queue, and only its token is outstanding."""
-        self.lost = ""
-        """The reason, if the lock was lost."""
         self.error: CorosyncError | None = None
-        self.overdue = self._ended = False
+        self._phases = [(Phase.ACTIVE, "")]
+        """The phases reached, each with any reason for a loss. An assignment could undo that of another thread."""
 
     @property
     def valid_until(self) -> float:
@@ -56,20 +69,36 @@ class Request:
         return -math.inf if lease is None else lease.term.valid_until(self.grace)
 
     @property
-    def ended(self) -> bool:
-        return self._ended
+    def phase(self) -> Phase:
+        return max(self._phases)[0]
 
-    @ended.setter
-    def ended(self, value: bool) -> None:
-        self._ended = value
-        self._due.append(self.number)
+    @property
+    def ended(self) -> bool:
+        return self.phase >= Phase.RELEASED
+
+    @property
+    def lost(self) -> str:
+        """The reason, if the lock was lost."""
+        return max(self._phases)[1]
 
     def is_held(self, now: float) -> bool:
         """Latch an expiry: the replica may be about to extend the lease, but a lock seen as lost must stay lost."""
-        if self.token and not self.overdue and not self._ended and now >= self.valid_until:
-            self.overdue = True
-            self._due.append(self.number)
-        return bool(self.token) and not self.overdue and not self._ended
+        if self.token and self.phase is Phase.ACTIVE and now >= self.valid_until:
+            self._advance(Phase.OVERDUE)
+        return bool(self.token) and self.phase is Phase.ACTIVE
+
+    def release(self) -> None:
+        """Give up the lock, or the place in its queue."""
+        self._advance(Phase.RELEASED)
+
+    def fail(self, reason: str, error: CorosyncError | None) -> None:
+        """End the request with the reason why its lock was lost, or with the error that ends the wait for it."""
+        self.error = error
+        self._advance(Phase.FAILED, reason)
+
+    def _advance(self, phase: Phase, reason: str = "") -> None:
+        self._phases.append((phase, reason))
+        self._due.append(self.number)
 
 
 class LockRequests:
@@ -178,11 +207,10 @@ class LockRequests:
         if request.ended:
             self._forget(request)
         elif request.token:
-            request.lost = self._reason_for_loss(replica, request)
-            if request.lost:
-                self._end(request, None)
+            if reason := self._reason_for_loss(replica, request):
+                self._end(request, reason=reason)
         elif state in (State.CLOSED, State.LOST):
-            self._end(request, BadHandle("the replica was closed") if state is State.CLOSED else StateLost(state.value))
+            self._end(request, error=BadHandle("the replica was closed") if state is State.CLOSED else StateLost(state.value))
         elif state is State.READY and (request.waits or not request.queued):
             self._ask(replica, request)
 
@@ -196,7 +224,7 @@ class LockRequests:
         if term.renewed_at == -math.inf:
             return "this node is no longer in a ring with a majority of the replicas"
         valid_until = term.valid_until(request.grace or term.default or replica.leases.default)
-        if request.overdue or replica.now >= valid_until:
+        if request.phase is Phase.OVERDUE or replica.now >= valid_until:
             return (
                 f"its lease of {valid_until - term.renewed_at:.1f} s ran out: this process was paused or blocked, "
                 "or could not reach a majority of the replicas"
@@ -237,8 +265,8 @@ class LockRequests:
                 "If all replicas lose their state and their files, the tokens start again below 2**53"
             )
 
-    def _end(self, request: Request, error: CorosyncError | None) -> None:
-        request.error, request.ended = error, True
+    def _end(self, request: Request, *, reason: str = "", error: CorosyncError | None = None) -> None:
+        request.fail(reason, error)
         self._forget(request)
         _notify(request)
 
