@@ -18,7 +18,7 @@ async def lead(shared: AsyncReplicatedDictionary, address: bytes, work: Callable
     while True:
         try:
             async with lock as token, asyncio.TaskGroup() as tasks:
-                await shared.set("leader", address, timeout=None, ephemeral=True)
+                await shared.set("leader", address, timeout=None, ephemeral=True, lock=token)
                 running = tasks.create_task(work(token))
                 await lock.wait_lost()
                 running.cancel()

@@ -46,9 +46,9 @@ class ReplicatedDictionary(Replica[DictionaryState]):
     """A linearizable map from text to bytes. Writes raise as ``Replica.submit`` does, and reads as ``Replica.read`` does.
 
     A write with ``lock=token`` is applied only while that acquisition holds its lock, and otherwise raises LockLost. A tuple
-    needs all of its tokens, and ``lock=False`` needs none. Inside ``with lock:``, and in the tasks that it starts, the default
-    is the tokens of the enclosing blocks. Anywhere else, a write without ``lock`` raises BadOperation if this object has a lock.
-    It also does so between the task's ``acquire`` and ``release`` of any lock.
+    needs all of its tokens, and ``lock=False`` needs none. Inside ``with lock:``, and in the tasks that it starts, a write
+    also needs the tokens of the open blocks, and may omit ``lock``. Anywhere else, omitting it raises BadOperation if this object
+    has a lock. It also does so between the task's ``acquire`` and ``release`` of any lock.
     """
 
     def __init__(

@@ -1,6 +1,7 @@
 """A write needs the locks whose tokens it has, from ``lock=`` or from its blocks. Anybody can ask who holds it."""
 
 import asyncio
+from contextvars import copy_context
 from unittest.mock import AsyncMock, create_autospec
 
 import pytest
@@ -150,18 +151,56 @@ async def test_task_that_outlives_its_block_is_refused(simulated_cluster, end):
 
 
 @pytest.mark.parametrize("lost", [0, 1], ids=["outer", "inner"])
-async def test_nested_blocks_need_every_lock_and_an_explicit_one_only_itself(simulated_cluster, lost):
+async def test_nested_blocks_need_every_lock_whichever_tokens_are_passed(simulated_cluster, lost):
     async def main(shared):
         locks = AsyncLock(shared, "outer"), AsyncLock(shared, "inner")
         async with locks[0] as outer, locks[1] as inner:
             await shared.set("both", b"")
             _ = take_away(shared, locks[lost])
-            for outcome in await asyncio.gather(
-                shared.set("refused", b""), shared.set("refused", b"", lock=(outer, inner)), return_exceptions=True
-            ):
+            writes = [shared.set("refused", b"", lock=lock) for lock in (None, outer, inner, (outer, inner))]
+            for outcome in await asyncio.gather(*writes, return_exceptions=True):
                 assert "lost before the write" in str(outcome)
-            await shared.set("one", b"", lock=(outer, inner)[1 - lost])
-        assert list(await shared.items()) == ["both", "one"]
+            await shared.set("none", b"", lock=False)
+        assert list(await shared.items()) == ["both", "none"]
+
+    await run(simulated_cluster, main)
+
+
+@pytest.mark.parametrize("end", ["released", "lost"])
+@pytest.mark.parametrize("write", WRITES)
+async def test_open_block_needs_its_lock_until_the_write_has_a_new_token_for_it(simulated_cluster, write, end):
+    async def main(shared):
+        async with (leader := AsyncLock(shared, "leader")):
+            await shared.set("key", b"old")
+            if end == "lost":
+                await take_away(shared, leader)
+            else:
+                leader.release()
+            async with AsyncLock(shared, "customer") as token:
+                with pytest.raises(LockLost, match="'leader' is not held by the block"):
+                    await WRITES[write](shared, lock=token)
+                assert await shared.get("key") == b"old"
+                await WRITES[write](shared, lock=(token, await leader.acquire()))
+                assert await shared.get("key") != b"old"
+
+    await run(simulated_cluster, main)
+
+
+async def test_token_frees_a_task_from_an_ended_block_that_it_has_inherited(simulated_cluster):
+    """Before Python 3.15, a server's connection passes the blocks of one request on to the next."""
+
+    async def main(shared):
+        async def next_request():
+            async with AsyncLock(shared, "second") as token:
+                with pytest.raises(LockLost, match=r"'first'.*pass lock=token"):
+                    await shared.set("refused", b"")
+                await shared.set("stored", b"", lock=token)
+
+        async with (lock := AsyncLock(shared, "first")):
+            await take_away(shared, lock)
+            inherited = copy_context()
+        await asyncio.create_task(next_request(), context=inherited)
+        assert list(await shared.items()) == ["stored"]
 
     await run(simulated_cluster, main)
 

@@ -141,6 +141,15 @@ async def other_token_inside_the_block(other, job, write):
         await write(lambda: token)
 
 
+async def other_token_in_a_task_of_the_block(other, job, write):
+    async def step():
+        token = await other.acquire()
+        await write(lambda: token)
+
+    async with job:
+        await asyncio.create_task(step())
+
+
 NEEDS_THE_JOBS_LOCK = (
     block,
     exit_stack,
@@ -151,6 +160,8 @@ NEEDS_THE_JOBS_LOCK = (
     nested_blocks,
     next_run_takes_the_lock,
     token_in_a_block,
+    other_token_inside_the_block,
+    other_token_in_a_task_of_the_block,
 )
 REFUSED = (
     executor_back_to_loop,
@@ -162,8 +173,8 @@ REFUSED = (
     acquire_through_gather,
     task_started_after_acquire,
 )
-NEEDS_ONLY_THE_OTHER_LOCK = (writer_task_of_the_leader, other_token_inside_the_block)
-"""The guide names these two."""
+NEEDS_ONLY_THE_OTHER_LOCK = (writer_task_of_the_leader,)
+"""The guide names it."""
 OUTCOMES = {
     **dict.fromkeys(NEEDS_THE_JOBS_LOCK, ("applied", "LockLost")),
     **dict.fromkeys(REFUSED, ("BadOperation", "BadOperation")),
