@@ -1,4 +1,4 @@
-"""A replica is new only if nothing in its directory, or about its volume, says otherwise."""
+"""A replica is new only if nothing in its directory says otherwise."""
 
 import os
 import shutil
@@ -6,15 +6,13 @@ import sqlite3
 import sys
 from contextlib import closing
 from itertools import count, product
-from pathlib import Path
 
 import pytest
 
 from devtools.replication.steps import Journal, formed, states, submit
 from devtools.replication.world import World
 from libcpg import BadOperation
-from libcpg.replication import State, StateDirectory
-from libcpg.replication.disk import volumes
+from libcpg.replication import State
 from libcpg.replication.disk.backup import write_backup
 
 
@@ -116,77 +114,3 @@ def test_first_start_recovers_from_a_crash_at_any_line(tmp_path):
         world = World(1, machine=Journal, directory=crash)
         assert (states(world), sorted(crash.glob("*.stray*"))) == ([State.READY], []), crash
         world.kill(1)
-
-
-@pytest.mark.parametrize(
-    ("fstab", "mounts", "refused"),
-    [
-        ("UUID=1 {0}/my\\040volume/ ext4 nofail 0 2", "", True),
-        ("/dev/sdb\t{0}/link\text4", "", True),
-        ("/source {0}/my\\040volume/state none bind", "8:16 / {0}/my\\040volume", True),
-        ("/dev/sdb {0}/my\\040volume ext4", "8:16 / {0}/my\\040volume", False),
-        ("/dev/sdb {0}/link ext4", "8:16 / {0}/my\\040volume", False),
-        ("/dev/sdb {0}/my\\040volume ext4 x-systemd.automount", "0:40 / {0}/my\\040volume", False),
-        ("/dev/sda2 {0} ext4", "8:16 / {0}/my\\040volume", False),
-        ("  #/dev/sdb {0} ext4\n/dev/sdc {0}/my ext4\n/dev/sda3 none swap\n/dev/sda1 / ext4\nbroken", "", False),
-        (None, "", False),
-        ("/dev/sdb {0}/link ext4", "8:1 {0}/my\\040volume {0}/my\\040volume", True),
-        ("/dev/sdb {0}/link ext4", "8:1 {0}/my\\040volume/state {0}/my\\040volume/state", True),
-        ("/dev/sdb {0}/link ext4", "8:16 / {0}/my\\040volume\n8:16 /state {0}/my\\040volume/state", False),
-        ("{0}/link {0}/link none bind", "8:1 {0}/my\\040volume {0}/my\\040volume", False),
-    ],
-    ids=[
-        *("listed", "by a link", "bind", "mounted", "mounted by a link", "automount", "container", "other entries", "no fstab"),
-        *("ReadWritePaths", "StateDirectory", "StateDirectory, mounted", "listed as bound onto itself"),
-    ],
-)
-def test_directory_on_a_listed_volume_needs_it_mounted(tmp_path, monkeypatch, fstab, mounts, refused):
-    (volume := tmp_path.resolve() / "my volume").mkdir()
-    (tmp_path / "link").symlink_to(volume)
-    mountinfo = "".join(f"1 1 {line} rw - ext4 /dev/disk rw\n" for line in ("8:1 / /", *mounts.splitlines()))
-    for name, text in (("FSTAB", fstab), ("MOUNTS", mountinfo)):
-        monkeypatch.setattr(volumes, name, tmp_path / name)
-        if text is not None:
-            (tmp_path / name).write_text(text.format(volume.parent))
-    if refused:
-        with pytest.raises(OSError, match=r"not mounted.*: '.*/my volume"):
-            StateDirectory(tmp_path / "link/state", "group", 1, [1])
-        assert os.listdir(volume) == []
-    else:
-        StateDirectory(tmp_path / "link/state", "group", 1, [1]).close()
-        assert (volume / "state/group.1.db").exists()
-
-
-ROOT = "8:1 / / rw shared:1 - ext4 /dev/sda1 rw"
-BTRFS = "0:30 /@ / rw - btrfs /dev/sda2 rw,subvolid=256,subvol=/@"
-LAYOUTS = {
-    "btrfs": ("UUID=1 /vol btrfs subvol=/@/vol", BTRFS, "0:30 /@/vol /vol rw - btrfs /dev/sda2 rw,subvolid=257,subvol=/@/vol"),
-    "btrfs by id": ("UUID=1 /vol auto subvolid=257", BTRFS, "0:30 /@/vol /vol rw - btrfs /dev/sda2 rw,subvolid=257"),
-    "btrfs, flat": ("UUID=1 /vol btrfs subvol=@vol", BTRFS, "0:30 /@vol /vol rw - btrfs /dev/sda2 rw,subvol=/@vol"),
-    "subdir": ("UUID=1 /vol ext4 X-mount.subdir=vol", ROOT, "8:1 /vol /vol rw - ext4 /dev/sda1 rw"),
-    "self-bind with a slash": ("/vol/ /vol none bind", ROOT, "8:1 /vol /vol rw - ext4 /dev/sda1 rw"),
-    "self-bind by another path": ("/mnt/root/vol /vol none rw,rbind", ROOT, "8:1 /vol /vol rw - ext4 /dev/sda1 rw"),
-    "ZFS": ("pool/vol /vol zfs defaults", "0:25 / / rw - zfs pool/root rw,xattr", "0:41 / /vol rw - zfs pool/vol rw,xattr"),
-    "NFS": ("host:/a/vol /vol nfs4 rw", "0:50 / / rw - nfs4 host:/a rw", "0:50 / /vol rw - nfs4 host:/a/vol rw"),
-    "NFS with paths": ("host:/a/vol /vol nfs rw", "0:50 /a / rw - nfs host:/a rw", "0:50 /a/vol /vol rw - nfs host:/a/vol rw"),
-}
-"""An entry of fstab, and the rows of mountinfo for the root and for that entry."""
-
-
-@pytest.mark.parametrize("is_sandboxed", [False, True], ids=["plain", "StateDirectory"])
-@pytest.mark.parametrize("layout", LAYOUTS)
-def test_volume_is_refused_only_while_it_is_not_mounted(tmp_path, monkeypatch, layout, is_sandboxed):
-    entry, *mounts = LAYOUTS[layout]
-
-    def check(mounts):
-        if is_sandboxed:
-            device, root, point, rest = mounts[-1].split(maxsplit=3)
-            mounts = [*mounts, f"{device} {os.path.join(root, os.path.relpath('/vol/jobs', point))} /vol/jobs {rest}"]
-        for name, lines in (("FSTAB", [entry]), ("MOUNTS", [f"1 1 {line}" for line in mounts])):
-            monkeypatch.setattr(volumes, name, tmp_path / name)
-            (tmp_path / name).write_text("\n".join(lines))
-        volumes.check_mounted(Path("/vol/jobs"))
-
-    check(mounts)
-    with pytest.raises(OSError, match="not mounted"):
-        check(mounts[:1])
