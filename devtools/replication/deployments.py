@@ -177,17 +177,22 @@ class Deployments:
             try:
                 self.world.start(node)
             except TypeError:
-                self.counts["starts that failed"] += 1
-                if (results := self._results.get(node)) and set(results) <= {b"-", b"0"}:
-                    self._problems.append(f"node {node} has not replayed a command that failed before")
+                self._replay_raised(node)
                 continue
             process = self.world[node]
+            if process.storage.replay_failure is not None:
+                self._replay_raised(node)
             self.counts["replays that differed"] += process.storage.replay_differs
             if process.core.has_state and differ(process.state.results, self._results.get(node, [])):
                 self._problems.append(f"node {node} has rewritten its past")
             if node in self._closed and process.state.applied:
                 self._problems.append(f"node {node} has replayed commands after a clean close")
             self._closed.discard(node)
+
+    def _replay_raised(self, node):
+        self.counts["replays that raised"] += 1
+        if (results := self._results.get(node)) and set(results) <= {b"-", b"0"}:
+            self._problems.append(f"node {node} has not replayed a command that failed before")
 
     def _write(self, commands):
         world, random = self.world, self.random
@@ -238,6 +243,9 @@ class Deployments:
         return len(alike) > len(world.nodes) // 2
 
     def _stopped(self, process, error):
+        if error is process.core._replay_error:
+            self.world.kill(process.node)
+            return
         if not isinstance(error, Diverged):
             raise error
         if self._is_healthy(process):
@@ -260,6 +268,8 @@ class Deployments:
                 self._empty(*world.processes.keys() - {each.node for each in serving})
             elif disputes := [each.core._peers.differing for each in world.processes.values() if each.core._peers.differing]:
                 self._empty(*disputes[0])
+            elif unreplayed := [each.node for each in world.processes.values() if each.core._replay_error]:
+                self._empty(*unreplayed)
             elif stuck:
                 self.counts["forced recoveries"] += 1
                 stuck[0].core.force_recovery()

@@ -160,6 +160,8 @@ class AsyncReplica(Generic[M]):
         except BaseException:
             with self._claim:
                 self._claim = None
+                if self._core is not None and self._core._replay_error is not None:
+                    self._core = None
                 if self._core is None:
                     await self._close_disk()
             raise
@@ -254,6 +256,10 @@ class AsyncReplica(Generic[M]):
                 connection.monitor = DaemonMonitor(self._core._leases, self._daemon)
                 await connection.monitor.attempted.wait()
             await connection.join(self._group)
+            while not self._core._may_take_part(self._loop.time()):
+                first = await connection.next_event(self._core._interval)
+                for event in [] if first is None else [first, *connection.pending_events()]:
+                    self._core.handle(event, self._loop.time())
         except BaseException:
             await connection.aclose()
             raise

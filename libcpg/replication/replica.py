@@ -71,7 +71,8 @@ class Replica(Generic[M]):
 
         Raises Exist (this node already runs a replica of the group), InvalidParameter, LibraryError, TimedOut, AccessDenied, and
         OSError, NotSupported or BadOperation for the state directory. While it loads that, it also raises any exception of
-        ``restore``, and one of ``apply`` that the command did not raise when it was first applied.
+        ``restore``. It raises one of ``apply`` that the command did not raise when it was first applied, unless it hears a
+        majority with the state within ``failure_timeout``.
 
         :param group: Name of the process group that the replicas share.
         :param machine: The StateMachine, in its initial state.

@@ -10,10 +10,19 @@ own record's digest differs. Each record is checked from the recorded digest bef
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import NamedTuple
 
 from libcpg.replication.protocol.digests import Digests
 from libcpg.replication.protocol.journal import Record
 from libcpg.replication.protocol.log import CommandPosition, Log, logger
+
+
+class ReplayFailure(NamedTuple):
+    """The exception of ``replay``, with the history and the commit index of the stored log."""
+
+    error: Exception
+    history: int
+    commit: int
 
 
 def replay(log: Log, records: Sequence[Record]) -> bool:
@@ -47,8 +56,9 @@ def replay(log: Log, records: Sequence[Record]) -> bool:
 def _raise_first(errors: list[Exception]) -> None:
     if errors:
         logger.error(
-            "apply() has raised %s while replaying the log, which does not match the recorded results. The log is kept: "
-            "correct the cause, or start the previous version of the application and close it cleanly",
+            "apply() has raised %s while replaying the log, which does not match the recorded results. The log is kept. "
+            "Unless the other replicas supply the state, correct the cause, "
+            "or start the previous version of the application and close it cleanly",
             " and ".join(dict.fromkeys(type(error).__name__ for error in errors)),
         )
         raise errors[0]

@@ -10,7 +10,7 @@ from typing import Final
 
 from coroipc.errors import BadOperation
 from libcpg.replication.disk.file_names import has_own_files, looks_like_backup, service_name, set_aside, traces
-from libcpg.replication.disk.replay import replay
+from libcpg.replication.disk.replay import ReplayFailure, replay
 from libcpg.replication.disk.rows import STRICT_VERSION, VERSION, VERSIONS, Row
 from libcpg.replication.disk.storage_v1 import EarlierFiles, sync_directory
 from libcpg.replication.disk.volumes import check_mounted
@@ -47,7 +47,9 @@ class StateDirectory:
         self.former_replicas: tuple[int, ...] = ()
         """The replica list that the state belongs to, if the list has changed and the state is complete."""
         self.replay_differs = False
-        """Whether ``load`` has computed other results than the recorded ones, and no snapshot has replaced them since."""
+        """Whether ``load`` has not reproduced the recorded results, and no snapshot has replaced them since."""
+        self.replay_failure: ReplayFailure | None = None
+        """Set if that is due to an exception."""
         earlier = EarlierFiles(folder, f"{service}.{node}", VERSION)
         self._open(folder, service, node, earlier)
         self._earlier, self._has_written = earlier, False
@@ -140,7 +142,8 @@ class StateDirectory:
         """Restore the state, once. Return the promised epoch, the history and the log epoch.
 
         The history is 0 if the state may be stale, or if the replay differs. In the latter case, a change of the list raises
-        BadOperation. Also raises any exception of ``restore``, and one of ``apply`` that the command did not raise before.
+        BadOperation. Also raises any exception of ``restore``. One of ``apply`` that the command did not raise before becomes
+        the ``replay_failure``, and is raised only if no other replica could supply the state.
         """
         rows, self._rows = self._rows, []
         if self._snapshot:
@@ -150,12 +153,19 @@ class StateDirectory:
             log.restore(base, self._snapshot, rows[0].record.digests)
             for entry in entries:
                 log.append(entry)
-            self.replay_differs = not replay(log, [row.record for row in rows])
+            try:
+                self.replay_differs = not replay(log, [row.record for row in rows])
+            except Exception as error:
+                if len(self._replicas) == 1 or self.former_replicas:
+                    raise
+                self.replay_differs = True
+                self.replay_failure = ReplayFailure(error, self._stored.vote.history, self._stored.commit)
         if not self.replay_differs:
             return self._vote
         if self.former_replicas:
             raise BadOperation(f"go back to the list of replicas {list(self.former_replicas)}: {_REPLAY_DIFFERS}")
-        logger.error(_REPLAY_DIFFERS)
+        if self.replay_failure is None:
+            logger.error(_REPLAY_DIFFERS)
         return self._vote._replace(history=0)
 
     def write(self, record: Record) -> None:
@@ -177,7 +187,7 @@ class StateDirectory:
         row = Row(record, used, self._replicas, former or self._replicas, origin)
         if record.snapshot is not None:
             self._database.replace(record.snapshot, row.encode())
-            self.replay_differs = False
+            self.replay_differs, self.replay_failure = False, None
         elif (part := record.part) is not None:
             if not part.start:
                 self._database.prepare_compaction(len(part.state.snapshot or b""))
