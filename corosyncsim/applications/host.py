@@ -109,6 +109,9 @@ class SimulatedHost(ReplicaEnvironment):
     def wait_readable(self, descriptor: int, seconds: float) -> bool:
         return False  # A simulated connection holds nothing back.
 
+    def close_at_exit(self, replica: object) -> None:
+        pass  # The exit of the real process comes after the simulation has ended.
+
     def claim(self, group: bytes, daemon: Daemon) -> AbstractContextManager[object]:
         if not current.get().alive:
             raise Discarded

@@ -9,8 +9,9 @@ import math
 import os
 import sys
 import threading
+import time
 from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from contextvars import Context, copy_context
 from functools import partial
 from pathlib import Path
@@ -25,9 +26,11 @@ from libcpg.replication.connection import CallbackCpg, may_have_backlog
 from libcpg.replication.core import FAILURE_TIMEOUT, Core
 from libcpg.replication.daemon_monitor import DaemonMonitor
 from libcpg.replication.disk.backup import write_backup
+from libcpg.replication.disk.thread import DiskThread
 from libcpg.replication.errors import NotApplied
 from libcpg.replication.host import Disk, current_host
 from libcpg.replication.lock_blocks import forget_locks
+from libcpg.replication.protocol.journal import Writer
 from libcpg.replication.protocol.log import logger
 from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.peers import check_settings
@@ -53,7 +56,7 @@ class AsyncReplica(Generic[M]):
     """The asyncio variant of ``Replica``. Use it with ``async with``, or call ``connect`` and ``aclose``.
 
     The state machine and the callbacks run in the event loop, with a copy of the context variables of ``connect``. A loop that
-    is blocked for ``failure_timeout`` counts as failed.
+    is blocked for ``failure_timeout`` counts as failed. If the loop has ended when Python exits, closing runs no callbacks.
     """
 
     def __init__(
@@ -112,6 +115,8 @@ class AsyncReplica(Generic[M]):
         self._context = Context()
         self._failure: BaseException | None = None
         self._pid, self._thread = os.getpid(), 0
+        self._released = threading.Event()
+        """Set once the replica has given up its connection and its place."""
 
     @property
     def status(self) -> Status:
@@ -165,6 +170,7 @@ class AsyncReplica(Generic[M]):
                 if self._core is None:
                     await self._close_disk()
             raise
+        current_host.get().close_at_exit(self)
 
     def submit(self, command: bytes, timeout: float | None = TIMEOUT) -> asyncio.Future[bytes]:
         """Queue a command immediately, and return a future to await. Otherwise like ``Replica.submit``.
@@ -212,6 +218,36 @@ class AsyncReplica(Generic[M]):
             self._isolated(self._stop, "the replica was closed")
             if self._task is not None:
                 await asyncio.shield(self._task)
+
+    def _close_for_exit(self) -> Callable[[float], bool]:
+        """See ``process_exit.Closable``."""
+        if self._is_inherited:
+            return lambda deadline: True
+        if self._loop.is_running() and self._loop is not asyncio._get_running_loop():
+            self._loop.call_soon_threadsafe(self._isolated, self._stop, "the process is exiting")
+        else:
+            self._isolated(self._stop_without_loop)
+        return self._wait_closed
+
+    def _stop_without_loop(self) -> None:
+        """Leave the group and store a snapshot. Nothing is called back, since callbacks and futures need the loop."""
+        assert self._core is not None
+        self._core._halt()
+        self._status = self._core.status
+        if (connection := self._detach()) is not None:
+            connection.hang_up()
+        if self._task is not None and not self._loop.is_closed():
+            self._task.cancel()
+            self._task = None
+        self._released.set()
+        if isinstance(self._disk, DiskThread):
+            self._store_snapshot(self._disk.write_without_loop)
+
+    def _wait_closed(self, deadline: float) -> bool:
+        if not self._released.wait(max(deadline - time.monotonic(), 0)):
+            return False
+        disk = self._disk
+        return not isinstance(disk, DiskThread) or disk.close(max(deadline - time.monotonic(), 0))
 
     async def __aenter__(self) -> Self:
         await self.connect()
@@ -276,18 +312,23 @@ class AsyncReplica(Generic[M]):
         return make(storage=self._disk.storage, writer=self._disk)
 
     async def _close_disk(self) -> None:
-        disk, self._disk = self._disk, None
-        if disk is None:
+        """If this is cancelled, as when the loop ends, the disk remains for the exit to wait for."""
+        if (disk := self._disk) is None:
             return
+        try:
+            self._store_snapshot(disk)
+        finally:
+            await disk.aclose()
+            self._disk = None
+
+    def _store_snapshot(self, write: Writer) -> None:
         try:
             if self._core is not None and self._failure is None:
                 self._core._record_last_results()
                 if record := self._core._final_record():
-                    disk(record, _log_unsaved)
+                    write(record, _log_unsaved)
         except Exception as error:
             _log_unsaved(error)
-        finally:
-            await disk.aclose()
 
     async def _reconnect(self, broken: CallbackCpg) -> None:
         reported = ""
@@ -416,7 +457,9 @@ class AsyncReplica(Generic[M]):
                 await connection.aclose()
         finally:
             # Save after leaving the group, so that the others need not wait, but before a new process can take this place.
-            with self._claim or nullcontext():
+            with ExitStack() as stack:
+                stack.callback(self._released.set)
+                stack.enter_context(self._claim or nullcontext())
                 await self._close_disk()
 
 

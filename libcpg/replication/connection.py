@@ -61,6 +61,10 @@ class CallbackCpg(AsyncCpg):
             return False
         return True
 
+    def hang_up(self) -> None:
+        """Leave the group without the event loop."""
+        self._caller._abandon(SystemExit())
+
     def send(self, messages: Collection[bytes]) -> int:
         return self._caller.send_many(self._session.mcast_many(messages), MCAST_FLOW_LIMIT)
 

@@ -1,4 +1,4 @@
-"""What a replica takes from its host: a claim to its place, a disk, the time of day, random numbers and its turns.
+"""What a replica takes from its host: a claim to its place, a disk, the time of day, random numbers, its turns and its exit.
 
 ``AsyncReplica`` reaches these through ``current_host``, so that a simulator can supply its own. See also ``coroipc.system``.
 """
@@ -22,6 +22,7 @@ from coroipc.forking import detach_in_child, detach_socket, no_fork
 from coroipc.handshake import Daemon, locate
 from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.disk.thread import DiskThread
+from libcpg.replication.process_exit import Closable, close_at_exit
 from libcpg.replication.protocol.journal import Done, Record
 
 
@@ -57,6 +58,10 @@ class ReplicaEnvironment:
     def open_disk(self, directory: str, group: bytes, node: int, replicas: Collection[int], wake: Callable[[], object]) -> Disk:
         """Open a state directory. ``wake`` is called in the running loop after each write."""
         return DiskThread(StateDirectory(directory, group, node, replicas), wake)
+
+    def close_at_exit(self, replica: Closable) -> None:
+        """Have a replica closed when the process exits normally."""
+        close_at_exit(replica)
 
     def claim(self, group: bytes, daemon: Daemon) -> AbstractContextManager[object]:
         """Reserve this node's place among the replicas until the result is exited. Raises Exist.

@@ -212,6 +212,7 @@ class Replica(Generic[M]):
         """Leave the group. Pending commands raise NotApplied or OutcomeUnknown. Idempotent, and safe in a signal handler.
 
         With a ``state_directory``, it waits until a snapshot is stored. If that fails, it logs an error, and the log remains.
+        Python's exit closes a replica that is still open, and waits up to 20 s for that.
         """
         if os.getpid() != self._pid:
             return
@@ -306,13 +307,17 @@ class Replica(Generic[M]):
             while True:
                 self._replica._isolated(call_back, self._inbox.popleft()[1], NotApplied("the replica was closed"))
 
+    async def _serve(self, connected: Future[None]) -> None:
+        """The loop must not pause between these steps, or Python's exit would take it for ended."""
+        await self._replica.connect()
+        connected.set_result(None)
+        await asyncio.wait([self._closing])
+        await self._replica.aclose()
+
     def _run(self, connected: Future[None]) -> None:
         try:
             self._loop.add_reader(self._wake_reader, self._drain)
-            self._loop.run_until_complete(self._replica.connect())
-            connected.set_result(None)
-            self._loop.run_until_complete(asyncio.wait([self._closing]))
-            self._loop.run_until_complete(self._replica.aclose())
+            self._loop.run_until_complete(self._serve(connected))
         except BaseException as error:
             if not connected.done():
                 connected.set_exception(error)

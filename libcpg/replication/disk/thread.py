@@ -6,6 +6,7 @@ import asyncio
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from queue import SimpleQueue
 
 from libcpg.replication.disk.storage import StateDirectory
@@ -21,15 +22,26 @@ class DiskThread:
         self._loop = asyncio.get_running_loop()
         self._jobs: SimpleQueue[tuple[Record, Done] | None] = SimpleQueue()
         self._closed = asyncio.Event()
-        threading.Thread(target=self._run, name="libcpg-disk", daemon=True).start()
+        self._thread = threading.Thread(target=self._run, name="libcpg-disk", daemon=True)
+        self._thread.start()
 
     def __call__(self, record: Record, done: Done) -> None:
+        self.write_without_loop(record, partial(self._in_loop, self._finish, done))
+
+    def write_without_loop(self, record: Record, done: Done) -> None:
+        """Write a record, and call ``done`` in the disk's thread."""
         self._jobs.put((record, done))
 
     async def aclose(self) -> None:
         """Wait for the writes in progress, and close the files."""
         self._jobs.put(None)
         await self._closed.wait()
+
+    def close(self, timeout: float) -> bool:
+        """Like ``aclose``, but without the loop. Return False if that takes longer than ``timeout`` seconds."""
+        self._jobs.put(None)
+        self._thread.join(timeout)
+        return not self._thread.is_alive()
 
     def _run(self) -> None:
         try:
@@ -47,15 +59,14 @@ class DiskThread:
         try:
             self.storage.write(record)
         except Exception as error:
-            return self._in_loop(self._finish, done, error)
-        return self._in_loop(self._finish, done, None)
+            done(error)
+        else:
+            done(None)
+        return True
 
-    def _in_loop(self, callback: Callable[..., object], *arguments: object) -> bool:
-        """Return False if the loop has been closed without closing the replica."""
-        with suppress(RuntimeError):
+    def _in_loop(self, callback: Callable[..., object], *arguments: object) -> None:
+        with suppress(RuntimeError):  # The loop has been closed without the replica, which the exit will close.
             self._loop.call_soon_threadsafe(callback, *arguments)
-            return True
-        return False
 
     def _finish(self, done: Done, error: Exception | None) -> None:
         done(error)
