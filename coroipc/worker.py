@@ -2,24 +2,24 @@
 
 from __future__ import annotations
 
+import queue
 import threading
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Executor, Future
 from functools import partial
-from queue import SimpleQueue
 from typing import Any, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 R = TypeVar("R")
-_Calls = SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
+_Calls = queue.SimpleQueue[tuple[Future[Any], Callable[[], object]] | None]
 
 
 class Worker(Executor):
     """Runs calls in order. The thread starts on the first call, and exits on ``shutdown`` or when the worker is collected."""
 
     def __init__(self, name: str) -> None:
-        self._calls: _Calls = SimpleQueue()
+        self._calls: _Calls = queue.SimpleQueue()
         self._thread = threading.Thread(target=_run, args=(self._calls,), name=name, daemon=True)
         self._end = weakref.finalize(self, self._calls.put, None)
         self._end.atexit = False  # An exit handler may still close a connection.

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import queue
 import sys
 import threading
 import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
-from queue import Empty, SimpleQueue
 from typing import Any, TypeVar, cast
 
 from coroipc.caller import deadline_after, remaining
@@ -180,7 +180,7 @@ class Lock(_Lock):
         """
         super().__init__(dictionary._replica, name, grace, on_lost)
         self._dictionary = dictionary
-        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
+        self._signals: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
 
     def acquire(self, timeout: float | None = None) -> int:
         """Wait for the lock, and return its token. Raises NotApplied (timeout), StateLost, QueueFull, BadHandle.
@@ -236,7 +236,7 @@ class Lock(_Lock):
             self._dictionary._check_may_wait()
             if (left := remaining(deadline)) == 0:
                 return False
-            with suppress(Empty):
+            with suppress(queue.Empty):
                 self._signals.get(timeout=min(poll, 1.0, left or 1.0))
         return True
 

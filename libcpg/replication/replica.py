@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import ctypes
 import os
+import queue
 import threading
 import time
 import weakref
@@ -14,7 +15,6 @@ from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
-from queue import Empty, SimpleQueue
 from types import EllipsisType
 from typing import Final, Generic, Self, TypeVar
 
@@ -24,6 +24,7 @@ from coroipc.system import current_system
 from libcpg.replication.async_replica import TIMEOUT, AsyncReplica
 from libcpg.replication.core import FAILURE_TIMEOUT
 from libcpg.replication.errors import NotApplied, OutcomeUnknown
+from libcpg.replication.greenlets import own_running_loop
 from libcpg.replication.protocol.machine import StateMachine
 from libcpg.replication.protocol.submissions import QUEUED_COMMANDS_LIMIT, Outcome, call_back, check_command
 from libcpg.replication.status import State, Status
@@ -242,11 +243,11 @@ class Replica(Generic[M]):
 
     def _wait(self, command: bytes, timeout: float | None) -> bytes:
         self._check_may_wait()
-        outcomes: SimpleQueue[Outcome] = SimpleQueue()
+        outcomes: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
         posted = self._post(command, partial(self._answer, outcomes), timeout)
         try:
             outcome = outcomes.get(timeout=_seconds_until(posted[2]))
-        except Empty:
+        except queue.Empty:
             reason = "the state machine, a callback or a query is blocking the replica"
             try:
                 self._inbox.remove(posted)
@@ -257,7 +258,7 @@ class Replica(Generic[M]):
             raise outcome
         return outcome
 
-    def _answer(self, outcomes: SimpleQueue[Outcome], outcome: Outcome) -> None:
+    def _answer(self, outcomes: queue.SimpleQueue[Outcome], outcome: Outcome) -> None:
         outcomes.put(outcome)
         self._woken += 1
         if self._woken == 2 and not self._ended:
@@ -314,6 +315,7 @@ class Replica(Generic[M]):
         await asyncio.wait([self._closing])
         await self._replica.aclose()
 
+    @own_running_loop()
     def _run(self, connected: Future[None]) -> None:
         try:
             self._loop.add_reader(self._wake_reader, self._drain)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import os
+import queue
 import time
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from queue import Empty, SimpleQueue
 from typing import Final, Self
 from weakref import ref
 
@@ -100,7 +100,7 @@ class Watch(Subscription):
 
     def __init__(self, state: DictionaryState, prefix: str) -> None:
         """Do not construct this directly; use ``ReplicatedDictionary.watch``."""
-        self._signals: SimpleQueue[None] = SimpleQueue()  # Unlike an Event, a SimpleQueue is safe in a signal handler.
+        self._signals: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
         self._check_may_wait: Callable[[], None] = lambda: None
         super().__init__(state, prefix, partial(_signal, self._signals))
 
@@ -122,7 +122,7 @@ class Watch(Subscription):
                 self._check_may_wait()
             try:
                 self._signals.get(timeout=thread_timeout(remaining(deadline)))
-            except Empty:
+            except queue.Empty:
                 break
         return changes
 
@@ -180,7 +180,7 @@ def close_watches(state: DictionaryState) -> None:
             watch.close()
 
 
-def _signal(signals: SimpleQueue[None]) -> None:
+def _signal(signals: queue.SimpleQueue[None]) -> None:
     if signals.empty():
         signals.put(None)
 

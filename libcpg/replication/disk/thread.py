@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import queue
 import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from queue import SimpleQueue
 
 from libcpg.replication.disk.storage import StateDirectory
 from libcpg.replication.protocol.journal import Done, Record
@@ -20,7 +20,7 @@ class DiskThread:
         """Start the thread. ``wake`` is called in the running loop after each write."""
         self.storage, self._wake = storage, wake
         self._loop = asyncio.get_running_loop()
-        self._jobs: SimpleQueue[tuple[Record, Done] | None] = SimpleQueue()
+        self._jobs: queue.SimpleQueue[tuple[Record, Done] | None] = queue.SimpleQueue()
         self._closed = asyncio.Event()
         self._thread = threading.Thread(target=self._run, name="libcpg-disk", daemon=True)
         self._thread.start()

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import queue
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import islice
-from queue import Empty, SimpleQueue
 from typing import Final
 
 from coroipc.caller import deadline_after, remaining
@@ -87,8 +87,9 @@ class LostKeys:
 
     def wait(self, keys: Collection[str], timeout: float | None, check_may_wait: Callable[[], None]) -> set[str]:
         """See ``ReplicatedDictionary.wait_keys_lost``."""
-        deadline, signals = deadline_after(timeout), SimpleQueue[None]()
-        with self._waiting(keys, lambda: signals.put(None)), suppress(Empty):
+        deadline = deadline_after(timeout)
+        signals: queue.SimpleQueue[None] = queue.SimpleQueue()
+        with self._waiting(keys, lambda: signals.put(None)), suppress(queue.Empty):
             while not (lost := self._take(keys)):
                 if timeout != 0:
                     check_may_wait()
