@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from corosynclab import DEADLINE, Lab, wait_until
+from devtools.replication.steps import Journal, raising
 from libcpg import BadHandle, BadOperation, Cpg, Exist, InheritedConnection, InvalidParameter, LibraryError
 from libcpg.replication import AsyncReplicatedDictionary, Change, NotApplied, OutcomeUnknown, Replica, ReplicatedDictionary, State
 from libcpg.replication.state.commands import write_command
@@ -168,3 +169,22 @@ def test_replica_survives_daemon_restart(expendable, start):
     expendable.start(2)
     pending.result(DEADLINE)
     assert first.items(timeout=DEADLINE) == {"before": b"", "during": b""}
+
+
+@pytest.mark.extensive
+def test_start_raises_the_exception_of_a_replay_only_while_no_other_replica_has_the_state(start, tmp_path):
+    def start_on(node, machine, **options):
+        return start(node, machine, NODES, kind=Replica, create=True, state_directory=tmp_path, **options)
+
+    unsaved, stricter = Journal(), Journal()
+    first, second = start_on(1, Journal()), start_on(2, unsaved)
+    second.submit(b"kept", DEADLINE)
+    first.wait_ready(DEADLINE)
+    unsaved.snapshot = lambda: None  # Closing then keeps the log, as a crash does.
+    second.close()
+    first.close()
+    stricter.apply = raising(ImportError())
+    with pytest.raises(ImportError):
+        start_on(2, stricter, failure_timeout=0.1)
+    start_on(1, Journal())
+    assert start_on(2, stricter, failure_timeout=DEADLINE).read(lambda machine: machine.data, timeout=DEADLINE) == [b"kept"]
