@@ -16,7 +16,7 @@ import sys
 import time
 from collections.abc import Callable
 from typing import Final, Protocol
-from weakref import WeakSet
+from weakref import WeakValueDictionary
 
 from libcpg.replication.protocol.log import logger
 
@@ -29,19 +29,20 @@ class Closable(Protocol):
         """Begin to close. Return a function that waits for that until a monotonic deadline, and returns whether it is done."""
 
 
-_replicas: Final[WeakSet[Closable]] = WeakSet()
+_replicas: Final[WeakValueDictionary[int, Closable]] = WeakValueDictionary()
+"""By their ids, since an application's subclass need not be hashable."""
 
 
 def close_at_exit(replica: Closable) -> None:
     """Register a replica. This does not keep it alive."""
-    _replicas.add(replica)
+    _replicas[id(replica)] = replica
     _intercept_uvicorn()  # The program may import it later.
 
 
 @atexit.register  # On import, so that it follows the application's own handlers, which may still use their replicas.
 def _close_all() -> None:
     deadline, waits = time.monotonic() + EXIT_SECONDS, []
-    for replica in list(_replicas):
+    for replica in list(_replicas.values()):
         try:
             waits.append(replica._close_for_exit())
         except Exception:
