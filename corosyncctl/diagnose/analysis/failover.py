@@ -36,10 +36,13 @@ def losses(observed: Observations) -> list[NodeLoss]:
     members = [NodeLoss(node.name, node.id) for node in view.nodes if node.member]
     remote = {loss.name: NodeLoss(loss.name) for reading in readings.values() for loss in reading.losses if not loss.id}
     ignores_quorum, common, found = any(it.ignores_quorum for it in readings.values()), list(_present_faults(observed)), []
+    down = {outage.label for outage in observed.workload.outages} if observed.workload else set()
     for node in (*members, *remote.values()):
         outlook = combined(node.id, {observer: _loss_in(reading, node) for observer, reading in readings.items()})
         verdict = judge(nodes, [Lose(outlook, ignores_quorum)])
-        own = (replace(it, is_failure=False) if _is_reported(observed, it) else it for it in dict.fromkeys(verdict.obstacles))
+        is_down_already = bool(outlook.stranded) and {*outlook.stranded} <= down
+        distinct = (it for it in dict.fromkeys(verdict.obstacles) if not (is_down_already and it.id == OUTAGE))
+        own = (replace(it, is_failure=False) if _is_reported(observed, it) else it for it in distinct)
         found.append(replace(outlook, obstacles=[*common, *own], unknown=verdict.unknown))
     return found
 

@@ -125,7 +125,8 @@ def test_doctor_and_the_page_report_it_instead_of_differing_node_lists(snapshot)
     findings = examine(HostMeasurements(snapshot, findings=diagnose(case).findings))
     assert findings["quarantine"].severity is Severity.FAIL
     assert findings["configuration"].severity is Severity.PASS
-    (problem,) = (each for each in overview.findings(sampler(snapshot), reading(snapshot)) if each.nodes)
+    on_the_page = diagnose(overview.observe(sampler(snapshot), reading(snapshot))).findings
+    (problem,) = (each for each in on_the_page if each.nodes)
     assert problem.nodes == (snapshot.quarantined[0].id,)
     assert all(WHY in text and UNTIL in text for text in (problem.summary, findings["quarantine"].measured))
 

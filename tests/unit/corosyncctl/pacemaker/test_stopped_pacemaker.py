@@ -49,3 +49,14 @@ def test_a_stopped_or_failed_unit_leaves_the_resources_unserved(is_unserved, sta
 )
 def test_an_ordinary_host_is_not_blamed(is_unserved, difference):
     assert not is_unserved(**difference)
+
+
+@pytest.mark.parametrize(("had_resources", "answers"), [(True, True), (False, True), (True, False)])
+def test_a_user_who_may_not_read_the_cib_relies_on_the_background_reader(
+    is_unserved, monkeypatch, tmp_path, had_resources, answers
+):
+    monkeypatch.setattr(stored_cib, "may_have_pacemaker_cluster", lambda: True)
+    monkeypatch.setattr(stored_cib.os, "access", lambda *_: False)
+    monkeypatch.setattr(stored_cib.publication, "HAD_RESOURCES", tmp_path if had_resources else tmp_path / "absent")
+    monkeypatch.setattr(init_system, "is_running", lambda: answers)
+    assert is_unserved(installed=False) == (had_resources and answers)

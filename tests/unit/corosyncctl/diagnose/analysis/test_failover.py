@@ -109,6 +109,12 @@ def test_a_failure_is_a_warning_unless_an_outage_is_already_reported():
     assert ids(case(view(), workload=replace(workload, outages=[Outage("web")]))) == ["resource-down"]
 
 
+def test_a_resource_that_is_down_already_is_the_only_obstacle():
+    workload = replace(pacemaker(NodeLoss("n1", 1, [FAILED], ["web"])), outages=[Outage("web")])
+    assert shown(case(view(), workload=workload)) == ["Failover: web runs nowhere even now."]
+    assert set(verdicts(case(view(), workload=workload))) == {"not ready"}
+
+
 def test_a_tied_resource_is_listed_and_a_remote_node_has_a_verdict():
     observed = case(view(), workload=pacemaker(NodeLoss("n2", 2, tied=["backup"]), NodeLoss("far")))
     assert shown(observed) == ["Failover: ready for the loss of any node; backup may stop with n2."]
