@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from shlex import quote
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
@@ -19,6 +20,7 @@ from corosyncctl.guard.sbd import DEFAULT_REQUEST_SECONDS, REQUEST_TIMEOUT, is_a
 from corosyncctl.guard.verdict import Obstacle
 from corosyncctl.pacemaker import fencer, view
 from corosyncctl.pacemaker.cib import name_of
+from corosyncctl.pacemaker.forecast import state_in
 from corosyncctl.pacemaker.state import State, is_enabled
 from corosyncctl.pacemaker.workload import NO_FENCE
 from corosyncctl.tool import Failed, listed
@@ -55,17 +57,18 @@ class Device(NamedTuple):
         return bool({*self.users} - {target, *(failure.node for failure in self.failed_starts)})
 
 
-def read(state: State) -> list[Device]:
-    """Return the enabled fence devices, without the watchdog and the agents that cannot fence."""
+def read(state: State, deadline: Deadline) -> list[Device]:
+    """Return the enabled fence devices, without the watchdog and the agents that cannot fence. Raises Failed."""
     instances: dict[str, list[Element]] = {}
     for resource in state.monitor.iterfind("resources//resource"):
         agent = resource.get("resource_agent", "")
         if agent.startswith("stonith:") and agent.removeprefix("stonith:") not in _NO_FENCES and is_enabled(resource):
             instances.setdefault(name_of(resource), []).append(resource)
-    return [_device(state, name, resources) for name, resources in instances.items() if name != WATCHDOG]
+    located = None if state.is_symmetric else _with_bans_for_locations(state, deadline)
+    return [_device(state, located, name, resources) for name, resources in instances.items() if name != WATCHDOG]
 
 
-def _device(state: State, name: str, instances: Sequence[Element]) -> Device:
+def _device(state: State, located: State | None, name: str, instances: Sequence[Element]) -> Device:
     agent = instances[0].get("resource_agent", "")
     working = (instance for instance in instances if instance.get("failed") != "true")
     started_on = {node.get("name", "") for instance in working for node in instance.iterfind("node")}
@@ -73,7 +76,8 @@ def _device(state: State, name: str, instances: Sequence[Element]) -> Device:
     tried = {*started_on, *(failure.node for failure in failed_starts)}
     holders = state.cib.iterfind("configuration/resources//*[@id]")
     names = {holder.get("id", "") for holder in holders if any(part.get("id") == name for part in holder.iter("primitive"))}
-    users = [node for node in state.online_members if node in tried or _is_allowed(state, names, node)]
+    allowed = {*state.online_members} if located is None else _banned_nodes(located, names)
+    users = [node for node in state.online_members if node in tried | (allowed - _banned_nodes(state, names))]
     return Device(name, agent.removeprefix("stonith:"), _targets(state, name, agent), users, started_on, failed_starts)
 
 
@@ -87,19 +91,23 @@ def _targets(state: State, name: str, agent: str) -> Collection[str] | None:
     return None
 
 
-def _is_allowed(state: State, names: Collection[str], node: str) -> bool:
-    """Return whether the location constraints allow a resource on a node. ``names`` are its own and those of its parents."""
-    bans = (ban for ban in state.monitor.iterfind("bans/ban") if ban.get("node") == node)
-    if any(ban.get("resource", "").partition(":")[0] in names for ban in bans):
-        return False
-    if state.is_symmetric:
-        return True
-    for location in state.cib.iterfind("configuration/constraints/rsc_location"):
-        subjects = {location.get("rsc"), *(reference.get("id") for reference in location.iter("resource_ref"))}
-        applies = not subjects.isdisjoint(names) or any(_matches(location.get("rsc-pattern"), name) for name in names)
-        if applies and location.get("node", node) == node:
-            return True
-    return False
+def _banned_nodes(state: State, names: Collection[str]) -> set[str]:
+    """Return the nodes from which a resource is banned. ``names`` are its own and those of its parents."""
+    return {
+        ban.get("node", "") for ban in state.monitor.iterfind("bans/ban") if ban.get("resource", "").partition(":")[0] in names
+    }
+
+
+def _with_bans_for_locations(state: State, deadline: Deadline) -> State:
+    """Turn each location constraint into a ban, since crm_mon lists only those.
+
+    In an opt-in cluster, that shows where a resource is allowed, with Pacemaker's own reading of rules, tags and patterns.
+    """
+    cib = deepcopy(state.cib)
+    for part in (part for location in cib.iterfind("configuration/constraints/rsc_location") for part in location.iter()):
+        if part.attrib.pop("score-attribute", None) or "score" in part.attrib:
+            part.set("score", "-INFINITY")
+    return state_in(cib, deadline)
 
 
 def _matches(pattern: str | None, name: str) -> bool:

@@ -32,6 +32,16 @@ PARALLEL_NODES: Final = 4
 UNFENCED: Final = ("maintenance-mode", "fencing-disabled")
 """The ids of the choices with which Pacemaker fences no node."""
 _QUIET: Final = (Kind.CHOICE, Kind.PASSING, Kind.NO_MEMBER)
+_STAGES: Final = (
+    (Kind.UNDECIDED, {Kind.UNDECIDED}),
+    (Kind.PASSING, {Kind.UNDECIDED, Kind.PASSING}),
+    (Kind.FAULT, {Kind.UNDECIDED, Kind.PASSING, Kind.FAULT}),
+    *((kind, {earlier for earlier in Kind if earlier <= kind}) for kind in Kind if kind >= Kind.CHOICE),
+)
+"""The kinds to lift together, each time with the one that then counts as the cause.
+
+Faults are first tried without the choices. Otherwise a third node in permanent standby would explain every fault of the spare.
+"""
 
 Lifted = tuple[Restriction, ...]
 
@@ -43,7 +53,8 @@ def placements(
     found = [NodeLoss(name, state.id_of(name)) for name in nodes]
     if not state.wanted_roles or state.maintenance or (state.is_fencing_enabled and not state.has_fence_device):
         return found  # Nothing would start.
-    roles = [replace(role, may_stop=role.may_stop or role.is_among(allowed_outages)) for role in state.wanted_roles]
+    allowed = [role for role in state.wanted_roles if role.is_among(allowed_outages) or role.label in allowed_outages]
+    roles = [replace(role, may_stop=role.may_stop or role in allowed) for role in state.wanted_roles]
     roles = _without_parked(state, roles, settling, deadline)
     with ThreadPoolExecutor(PARALLEL_NODES) as pool:
         return list(pool.map(partial(_place, state, roles, settling, deadline), found))
@@ -51,11 +62,11 @@ def placements(
 
 def fences(state: State, deadline: Deadline, nodes: Sequence[str]) -> list[NodeLoss]:
     """Predict whether each of these online nodes would be fenced. None need be while Pacemaker has nothing to manage."""
-    found, devices = [NodeLoss(name, state.id_of(name)) for name in nodes], fence_devices.read(state)
+    found, devices = [NodeLoss(name, state.id_of(name)) for name in nodes], cache(partial(fence_devices.read, state, deadline))
     return [_fence(state, devices, deadline, loss) for loss in found] if state.wanted_roles else found
 
 
-def _fence(state: State, devices: Sequence[fence_devices.Device], deadline: Deadline, loss: NodeLoss) -> NodeLoss:
+def _fence(state: State, devices: Callable[[], list[fence_devices.Device]], deadline: Deadline, loss: NodeLoss) -> NodeLoss:
     found = []
     if state.maintenance:
         remedy = "When the work is done, run: crm_attribute --name maintenance-mode --delete"
@@ -70,7 +81,7 @@ def _fence(state: State, devices: Sequence[fence_devices.Device], deadline: Dead
         remedy = f"Configure a fence device, then run: crm_attribute --name {name} --update true"
         return replace(loss, obstacles=[*found, Obstacle(UNFENCED[1], reason, remedy, is_failure=False)])
     try:
-        return replace(loss, obstacles=[*found, *filter(None, [fence_devices.obstacle(state, devices, loss.name, deadline)])])
+        return replace(loss, obstacles=[*found, *filter(None, [fence_devices.obstacle(state, devices(), loss.name, deadline)])])
     except Failed as failure:
         return replace(loss, obstacles=found, unknown=str(failure))
 
@@ -118,8 +129,8 @@ def _explained(
     """Yield the roles that each kind of restriction explains, with their causes. The rest come last, as a setting without any."""
     explained = []
     with suppress(Failed):
-        for kind in sorted({restriction.kind for restriction in found}):
-            lifted = tuple(restriction for restriction in found if restriction.kind <= kind)
+        for kind, kinds in (stage for stage in _STAGES if any(restriction.kind is stage[0] for restriction in found)):
+            lifted = tuple(restriction for restriction in found if restriction.kind in kinds)
             rest = lifting(lifted).without_node(roles) if roles else []
             explained.append((kind, [role for role in roles if role not in rest], lifted))
             roles = rest
@@ -153,7 +164,7 @@ def _obstacle(state: State, lost: str, roles: Sequence[Role], kind: Kind, causes
     if causes:
         reason += f" ({listed((cause.fact for cause in causes), 3)})"
     remedies = [cause.remedy for cause in causes] or ["To see what keeps it off the other nodes, run: crm_mon -1 --neg-locations"]
-    if kind is Kind.SETTING:
+    if kind is Kind.SETTING or (kind is Kind.NO_PACEMAKER and {*state.online_members} - {lost}):  # That node may only vote.
         remedies.append(f"If it may stop with {lost}, mark it: {_marking(state, roles)}")
     name = {Kind.NO_PACEMAKER: NO_PACEMAKER, Kind.NO_MEMBER: "node-missing"}.get(kind, OUTAGE)
     return Obstacle(name, reason, "\n".join(dict.fromkeys(remedies)), is_failure=kind not in _QUIET)

@@ -101,10 +101,11 @@ def examine(state: State, deadline: Deadline, place: Place) -> Workload:
 
 
 def loss_of(name: str, number: int, allowed_outages: Collection[str]) -> NodeLoss:
-    """Predict the loss of one node, with as much time as for a stop."""
+    """Predict the loss of one node, with as much time as for a stop. What is stopped already has nothing to lose."""
     if (state := tools.read_state()) is None or name not in state.hosts:
         return NodeLoss(name, number, unknown="it does not respond" if state is None else f"{name} has just left")
-    place = partial(placements, nodes=[name], allowed_outages=allowed_outages)
+    stopped = (role.label for role in state.roles if not role.nodes)
+    place = partial(placements, nodes=[name], allowed_outages={*allowed_outages, *stopped})
     found = _failover(state, Deadline(tools.SERVICE, STOP_SECONDS), place, [name])
     return next(iter(found.losses), NodeLoss(name, number, unknown=found.unknown))
 

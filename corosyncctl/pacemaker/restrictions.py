@@ -27,13 +27,13 @@ _PROMOTION_SCORE: Final = "100"
 
 
 class Kind(IntEnum):
-    """What a restriction means for the verdict, in the order in which they are lifted."""
+    """What a restriction means for the verdict. An earlier kind is the likelier cause."""
 
     UNDECIDED = auto()
     """An agent decides only after the loss, so a healthy cluster has this too."""
-    CHOICE = auto()
     PASSING = auto()
     """It belongs to a start or a stop that is under way."""
+    CHOICE = auto()
     FAULT = auto()
     NO_MEMBER = auto()
     """The node is missing from the ring, which another finding reports."""
@@ -99,7 +99,8 @@ def _of_nodes(state: State, lost: str, settling: Collection[str]) -> Iterator[Re
     for name, node in state.nodes.items():
         word, resume = quote(name), partial(_resume, state, name, lost)
         if node.get("maintenance") == "true":
-            remedy = f"To end the maintenance, run: crm_attribute --node {word} --name maintenance --delete"
+            lifetime = " --lifetime reboot" if "maintenance" in state.transient_attributes(name) else ""
+            remedy = f"To end the maintenance, run: crm_attribute --node {word}{lifetime} --name maintenance --delete"
             yield Restriction(
                 Kind.CHOICE, f"{name} is in maintenance", remedy, partial(_set_attributes, {name: {"maintenance": "false"}})
             )
@@ -239,8 +240,8 @@ def _differences(state: State, lost: str, settling: Collection[str]) -> Iterator
                 fact = f"{name} is {own[name]} on {node}" if name in own else f"{node} lacks the attribute {name}"
                 if _is_health(name):
                     kind = Kind.PASSING if settling and name not in own else Kind.FAULT
-                elif name.startswith(agents):
-                    kind, fact = Kind.UNDECIDED, f"a rule tests {name}, which its agent changes at a promotion"
+                elif name.startswith(agents) and (name in transient or name.endswith("-data-status")):  # pgsql's is permanent.
+                    kind, fact = Kind.UNDECIDED, f"a rule tests {name}, which its agent may change at a promotion"
                 else:
                     kind = Kind.SETTING if name not in transient else Kind.PASSING if settling else Kind.FAULT
                 remedy = "Compare the nodes' attributes: crm_mon -1 --show-node-attributes"

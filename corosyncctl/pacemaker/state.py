@@ -158,8 +158,21 @@ class State:
         return {primitive.get("id", ""): primitive for primitive in self.cib.iter("primitive")}
 
     def parameters(self, resource: str) -> dict[str, str]:
-        """Return the instance attributes in a primitive resource itself."""
-        return pairs(self.primitives.get(resource, Element("primitive")), "instance_attributes")
+        """Return the instance attributes of a primitive resource and of its template."""
+        own = self.primitives.get(resource, Element("primitive"))
+        template = self._by_id.get(own.get("template", ""), Element("template"))
+        return pairs(self._resolved(template), "instance_attributes") | pairs(self._resolved(own), "instance_attributes")
+
+    @cached_property
+    def _by_id(self) -> dict[str, Element]:
+        return {each.get("id", ""): each for each in self.cib.iterfind("configuration//*[@id]") if not each.tag.endswith("_ref")}
+
+    def _resolved(self, element: Element, depth: int = 2) -> Element:
+        """Return a copy of a resource in which the references to sets and pairs are replaced with their targets."""
+        target = self._by_id.get(element.get("id-ref", ""), element)
+        copy = Element(target.tag, target.attrib | element.attrib)  # A reference may rename a pair.
+        copy.extend(self._resolved(child, depth - 1) if depth else child for child in target)
+        return copy
 
     def is_in_bundle(self, resource: str) -> bool:
         """Return whether a primitive resource runs inside containers."""

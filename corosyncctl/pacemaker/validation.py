@@ -4,7 +4,8 @@ Many agents create directories or log files while they validate. So they run wit
 configure the network, signal a process or reach Pacemaker.
 
 Only the result "not installed" counts. The others also occur on a healthy passive host: an address is not up yet, or a volume
-group is not visible. Even that result can be due to storage that is not mounted, and the agent's message must then rule that out.
+group is not visible. Even that result can be due to an address or to storage, so the message must name a missing file, program
+or user.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from corosyncctl.pacemaker.software import Checked, Host
 
 VALIDATE_SECONDS: Final = 20
 _NOT_INSTALLED: Final = 5
+_ABSENT: Final = re.compile(r"find command|(binary|program) not found|[Uu]ser \S+ does(n't| not) exist")
 _READ_ONLY: Final = """
 import ctypes, os, shutil, struct, sys, tempfile
 
@@ -62,7 +64,7 @@ def interpret(host: Host, status: int, output: str) -> Checked:
     if "Read-only file system" in output or "Operation not permitted" in output:
         return Checked(doubt="its agent cannot validate without changing this host")
     paths = [path.rstrip(".:") for path in re.findall(r"(?<![\w/])/[^\s'\"\])!,]+", complaints[0])]
-    is_absent = any(not os.path.exists(path) for path in paths) or re.search("find command|(binary|program) not found", text)
-    if status == _NOT_INSTALLED and (not host.storage or (is_absent and not any(map(host.is_on_storage, paths)))):
+    is_absent = any(not os.path.exists(path) for path in paths) or _ABSENT.search(text)
+    if status == _NOT_INSTALLED and is_absent and not any(map(host.is_on_storage, paths)):
         return Checked(f"its agent reports: {text}")
     return Checked(doubt=f"its agent rejects this host, which may be normal while it is passive ({text})")

@@ -72,13 +72,20 @@ ASYNC = REPLICAS.replace(
 STREAMING = {"a": {"master-db": "9"}} | {node: {"db-data-status": "STREAMING|ASYNC"} for node in "bc"}
 PING = device("ping", check="none").replace("fence_x", "fence_heuristics_ping")
 STANDBY = {"b": {"standby": "on"}}
+QUORUM_NODE = {"c": {"standby": "on"}}
+WEB_OPTED_IN = HOME + prefer("web", "b", 1)
+POWER_TAG = '<tags><tag id="devices"><obj_ref id="power"/></tag></tags>'
+POWER_ON_A = (
+    rule('<expression id="e" attribute="#uname" operation="eq" value="a"/>').replace("web", "power").replace("-INF", "INF")
+)
 
 
 @pytest.fixture
 def predict(tmp_path, monkeypatch):
     """Return a function that starts a simulated cluster, changes it, and predicts the loss of each node.
 
-    ``attributes`` are transient, by node. ``failed`` has the resources that have failed to start, by node. The last
+    ``attributes`` are transient, by node, and ``permanent`` has a's other ones.
+    ``failed`` has the resources that have failed to start, by node. The last
     action is ``age`` seconds old, and ``fences`` has the results of a's fences, the newest first.
     """
 
@@ -90,6 +97,8 @@ def predict(tmp_path, monkeypatch):
             subprocess.run(command, check=True, capture_output=True)
 
         members = "".join(f'<node id="{number}" uname="{name}"/>' for number, name in enumerate(nodes, 1))
+        permanent = "".join(f'<nvpair id="{key}" name="{key}" value="{it}"/>' for key, it in changes.get("permanent", {}).items())
+        members = members.replace('"a"/>', f'"a"><instance_attributes id="of-a">{permanent}</instance_attributes></node>')
         members += "".join(f'<node id="{name}" uname="{name}" type="remote"/>' for name in changes.get("remote", ()))
         properties = {"node-health-strategy": "migrate-on-red"} | (properties or {})
         text = CIB.format(
@@ -131,8 +140,8 @@ def predict(tmp_path, monkeypatch):
         history = ElementTree.SubElement(monitor, "fence_history")
         for status in changes.get("fences", ()):
             ElementTree.SubElement(history, "fence_event", target="a", action="reboot", status=status, completed="noon")
-        monkeypatch.setattr(tools, "read_monitor", lambda _: monitor)
-        monkeypatch.setattr(tools, "read_cib", lambda _: cib)
+        monkeypatch.setattr(tools, "read_monitor", lambda *_: monitor)
+        monkeypatch.setattr(tools, "read_cib", lambda *_: cib)
         monkeypatch.setattr(tools, "is_idle", lambda *_: False)
         monkeypatch.setattr(reader, "EXAMINE_SECONDS", changes.get("seconds", 60))
         monkeypatch.setattr(fencer, "devices_for", lambda target, _: changes["fencer"].get(target, ()))
@@ -184,6 +193,15 @@ def case(name, *expected, **options):
         case("health-rule", resources=REPLICAS, constraints=AZURE, properties=CUSTOM,
              attributes={node: HEALTHY | SCORES[node] for node in "ab"}),
         case("opt-in", properties=OPT_IN, constraints="".join(prefer(name, node) for name in ("web", "power") for node in "ab")),
+        case("device-opted-in-by-a-tag", properties=OPT_IN, tags=POWER_TAG,
+             constraints=WEB_OPTED_IN + prefer("devices", "a") + prefer("devices", "b")),
+        case("device-opted-in-by-a-pattern", properties=OPT_IN,
+             constraints=WEB_OPTED_IN + (prefer("x", "a") + prefer("x", "b")).replace('rsc="x"', 'rsc-pattern="!web"')),
+        case("device-opted-in-by-a-rule", properties=OPT_IN, constraints=WEB_OPTED_IN + POWER_ON_A.replace('"eq"', '"gte"')),
+        case("hosts-in-a-template", devices=POWER.replace("primitive", "template").replace('"power"', '"model"')
+             + '<primitive id="power" template="model"/>'),
+        case("hosts-of-another-device", devices=device("old", meta={"target_role": "Stopped"}, list="a b")
+             + '<primitive id="power" class="stonith" type="fence_x"><instance_attributes id-ref="old-i"/></primitive>'),
     ],
 )  # fmt: skip
 def test_an_ordinary_cluster_is_ready(predict, options):
@@ -230,6 +248,14 @@ def test_a_choice_or_a_passing_state_is_an_obstacle_but_no_failure(predict, reas
     [
         case("failed-start", "without a, web would run nowhere (web_start_0 on b", failed={"b": "web"}),
         case("failed-start-beside-a-standby", "(b is in standby and web_start_0 on b", failed={"b": "web"}, attributes=STANDBY),
+        case("failed-start-beside-a-quorum-node", "(web_start_0 on b", nodes="abc", failed={"b": "web"}, attributes=QUORUM_NODE),
+        case("replica-without-a-score-beside-a-quorum-node", "(db has no promotion score on b)", resources=REPLICAS,
+             constraints="", nodes="abc", attributes=UNSCORED | QUORUM_NODE),
+        case("attribute-that-is-named-like-a-database", "(b lacks the attribute db-client)", resources=WEB + REPLICAS,
+             constraints=rule('<expression id="e" attribute="db-client" operation="not_defined"/>'), attributes=SCORES,
+             permanent={"db-client": "1"}),
+        case("device-opted-in-only-on-its-target", "no other node may use power", properties=OPT_IN,
+             constraints=WEB_OPTED_IN + POWER_ON_A),
         case("software-missing-on-the-spare", "(the probe of web on b failed: not installed)", probes=["web_monitor_0@b=5"]),
         case("file-missing-on-the-spare", "(the probe of web on b failed: invalid parameter)", probes=["web_monitor_0@b=2"]),
         case("red-spare", "(#health-disk is red on b)", attributes={"b": {"#health-disk": "red"}}),
@@ -309,6 +335,21 @@ def test_a_pinned_resource_is_a_failure_until_the_remedy_has_marked_it(predict, 
     loss = loss_of(reader.read())
     assert (loss.verdict, loss.tied) == ("ready", stranded)
     assert not guard.stranded(Stop([1], How.STOP, forecast.of_stop([1])))
+
+
+def test_a_resource_that_is_pinned_beside_a_node_that_only_votes_can_be_marked(predict):
+    (obstacle,) = loss_of(predict(constraints=ban("web", "b"), nodes="abc", without_pacemaker="c")).obstacles
+    assert "mark it: cibadmin" in obstacle.remedy
+    assert "mark it" not in loss_of(predict(without_pacemaker="b")).obstacles[0].remedy
+
+
+def test_a_resource_that_is_stopped_already_does_not_keep_a_node_from_being_expelled(predict):
+    predict(WEB + DB, HOME + ban("db", "ab"))
+    assert reader.loss_of("a", 1, ()).verdict == "ready"
+
+
+def test_the_remedy_ends_a_transient_maintenance(predict):
+    assert "--lifetime reboot" in loss_of(predict(attributes={"b": {"maintenance": "true"}})).obstacles[0].remedy
 
 
 def test_a_stop_of_one_instance_leaves_the_others_on_its_node():

@@ -83,7 +83,8 @@ def _software(host: Host, losses: Sequence[NodeLoss]) -> dict[str, Checked]:
 
 
 def _fence_tests(state: State, here: str) -> list[FenceTest]:
-    devices, deadline = fence_devices.read(state), Deadline(tools.SERVICE, tools.TOOL_SECONDS)
+    deadline = Deadline(tools.SERVICE, tools.TOOL_SECONDS)
+    devices = fence_devices.read(state, deadline)
     planned: dict[str, list[FenceTest]] = {}
     for peer in (name for name in state.hosts if name != here):
         levels = fence_devices.levels(state, peer)

@@ -87,8 +87,9 @@ def test_neither_a_marked_resource_nor_one_that_moves_elsewhere_is_examined():
 @pytest.mark.parametrize(
     ("status", "output", "mount", "is_fault"),
     [
-        (5, "Jan 09 ERROR: user web does not exist.", "", True),
-        (5, "Jan 09 ERROR: user web does not exist.", "/srv", False),
+        (5, "Jan 09 ERROR: user web does not exist.", "/srv", True),
+        (5, "ocf-exit-reason:Source address 10.0.0.9 appears not to be available on this system.", "", False),
+        (5, "ocf-exit-reason:We are not serving [10.0.0.9], hence can not make it a preferred source address", "", False),
         (5, "ocf-exit-reason:Setup problem: couldn't find command: exportfs", "/srv", True),
         (5, "ocf-exit-reason:Configuration file /etc/absent/httpd.conf not found!", "/srv", True),
         (5, "ocf-exit-reason:Configuration file /srv/httpd.conf not found!", "/srv", False),
