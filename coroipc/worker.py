@@ -19,22 +19,27 @@ class Worker(Executor):
     """Runs calls in order. The thread starts on the first call, and exits on ``shutdown`` or when the worker is collected."""
 
     def __init__(self, name: str) -> None:
-        self._calls: _Calls = queue.SimpleQueue()
-        self._thread = threading.Thread(target=_run, args=(self._calls,), name=name, daemon=True)
-        self._end = weakref.finalize(self, self._calls.put, None)
-        self._end.atexit = False  # An exit handler may still close a connection.
+        self._name = name
+        self._running: tuple[_Calls, threading.Thread] | None = None
 
     def submit(self, function: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> Future[R]:
-        if self._thread.ident is None:
-            self._thread.start()
+        if self._running is None:  # Not earlier, since gevent may replace both classes meanwhile.
+            calls: _Calls = queue.SimpleQueue()
+            self._running = calls, threading.Thread(target=_run, args=(calls,), name=self._name, daemon=True)
+            weakref.finalize(self, calls.put, None).atexit = False  # An exit handler may still close a connection.
+        calls, thread = self._running
         future: Future[R] = Future()
-        self._calls.put((future, partial(function, *args, **kwargs)))
+        calls.put((future, partial(function, *args, **kwargs)))
+        if thread.ident is None:
+            thread.start()
         return future
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        self._end()
-        if wait and self._thread.ident is not None:
-            self._thread.join()
+        if self._running is not None:
+            calls, thread = self._running
+            calls.put(None)
+            if wait:
+                thread.join()
 
 
 def _run(calls: _Calls) -> None:

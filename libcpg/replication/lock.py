@@ -180,7 +180,7 @@ class Lock(_Lock):
         """
         super().__init__(dictionary._replica, name, grace, on_lost)
         self._dictionary = dictionary
-        self._signals: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
+        self._signals: queue.SimpleQueue[None] = dictionary._new_queue()  # Unlike an Event, it is safe in a signal handler.
 
     def acquire(self, timeout: float | None = None) -> int:
         """Wait for the lock, and return its token. Raises NotApplied (timeout), StateLost, QueueFull, BadHandle.

@@ -11,8 +11,10 @@ from __future__ import annotations
 
 import atexit
 import functools
+import os
 import signal
 import sys
+import threading
 import time
 from collections.abc import Callable
 from typing import Final, Protocol
@@ -36,10 +38,33 @@ _replicas: Final[WeakValueDictionary[int, Closable]] = WeakValueDictionary()
 def close_at_exit(replica: Closable) -> None:
     """Register a replica. This does not keep it alive."""
     _replicas[id(replica)] = replica
+    _watch_for_exit(os.getpid())
     _intercept_uvicorn()  # The program may import it later.
 
 
-@atexit.register  # On import, so that it follows the application's own handlers, which may still use their replicas.
+class _LastHandler:
+    """Python drops its exit handlers once all of them have run. Until then, any of them may use a replica."""
+
+    def __call__(self) -> None:
+        pass
+
+    def __del__(self) -> None:
+        _close_all()
+
+
+@functools.cache
+def _watch_for_exit(pid: int) -> None:
+    """Run once in each process, since multiprocessing drops the parent's handlers. Before Python 3.13, it runs none at all."""
+    atexit.register(_LastHandler())
+    if sys.version_info < (3, 13) and (util := sys.modules.get("multiprocessing.util")) and util.process.parent_process():
+        util.Finalize(None, _end_worker, exitpriority=-sys.maxsize)
+
+
+def _end_worker() -> None:
+    threading._shutdown()  # type: ignore[attr-defined]  # multiprocessing waits for the other threads only afterwards.
+    _close_all()
+
+
 def _close_all() -> None:
     deadline, waits = time.monotonic() + EXIT_SECONDS, []
     for replica in list(_replicas.values()):
@@ -58,7 +83,8 @@ def _intercept_uvicorn() -> None:
     @functools.wraps(original)
     def raise_signal(number: int, /) -> None:
         # Any other caller may be a signal handler, which can have interrupted the state machine.
-        if sys._getframe(1).f_globals.get("__name__") == "uvicorn.server" and signal.getsignal(number) is signal.SIG_DFL:
+        caller = sys._getframe().f_back
+        if caller and caller.f_globals.get("__name__") == "uvicorn.server" and signal.getsignal(number) is signal.SIG_DFL:
             _close_all()
         original(number)
 

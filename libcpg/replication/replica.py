@@ -16,7 +16,7 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from types import EllipsisType
-from typing import Final, Generic, Self, TypeVar
+from typing import Any, Final, Generic, Self, TypeVar
 
 from coroipc.channel import CLOSE_TIMEOUT
 from coroipc.errors import BadOperation, CorosyncError, InheritedConnection, QueueFull
@@ -109,6 +109,8 @@ class Replica(Generic[M]):
         # Reentrant, so that callbacks and signal handlers can read.
         self._exclusive = self._replica._exclusive = threading.RLock()
         self._inbox: deque[_Posted] = deque()
+        self._new_queue: Callable[[], queue.SimpleQueue[Any]] = queue.SimpleQueue
+        """The class that suits the replica's thread, even if gevent replaces it later."""
         self._wake_due = self._ended = False
         self._woken = 0
         """How many blocked threads have been answered since commands were last taken."""
@@ -243,7 +245,7 @@ class Replica(Generic[M]):
 
     def _wait(self, command: bytes, timeout: float | None) -> bytes:
         self._check_may_wait()
-        outcomes: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
+        outcomes: queue.SimpleQueue[Outcome] = self._new_queue()
         posted = self._post(command, partial(self._answer, outcomes), timeout)
         try:
             outcome = outcomes.get(timeout=_seconds_until(posted[2]))
@@ -287,6 +289,9 @@ class Replica(Generic[M]):
             _write(self._wake_writer, b"x", 1)
 
     def _drain(self) -> None:
+        if self._replica._is_inherited:  # Under gevent, this thread survives a fork, and would take the parent's wake-ups.
+            self._loop.remove_reader(self._wake_reader)
+            return
         with suppress(BlockingIOError):
             os.read(self._wake_reader, 4096)
         self._wake_due, self._woken = False, 0

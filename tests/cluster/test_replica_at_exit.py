@@ -32,6 +32,12 @@ SCRIPTS = {
     "blocking": BLOCKING,
     "no reference": "open_bank(Replica).submit(b'10', None)\nimport gc; gc.collect()",
     "exit handler": "atexit.register(lambda: bank.submit(b'10', None))\nbank = open_bank(Replica)",
+    "worker process": """import multiprocessing
+def work():
+    bank = open_bank(Replica)
+    threading.Timer(0.1, bank.submit, (b"10", None)).start()
+multiprocessing.get_context("fork").Process(target=work).start()
+""",
     "forked child exits first": """bank = open_bank(Replica)
 bank.submit(b"4", None)
 if (child := os.fork()) == 0:
@@ -112,6 +118,13 @@ def balance_after_deployment(node, tmp_path):
 def test_exit_of_a_script_closes_its_replica(node, tmp_path, script):
     program = node.run(sys.executable, "-W", "ignore", "-c", PRELUDE + SCRIPTS[script])
     assert (balance_after_deployment(node, tmp_path), program.stderr) == (10, "starting a new history from an empty state\n")
+
+
+@pytest.mark.extensive
+def test_an_exit_handler_from_before_the_import_can_still_write(node, tmp_path):
+    handler = "import atexit\natexit.register(lambda: bank.submit(b'10', None))\n"
+    node.run(sys.executable, "-c", f"{handler}{PRELUDE}bank = open_bank(Replica)")
+    assert balance_after_deployment(node, tmp_path) == 10
 
 
 @pytest.mark.extensive

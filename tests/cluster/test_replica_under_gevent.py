@@ -55,6 +55,30 @@ async def main():
 with ReplicatedDictionary("green", [1], create=True, state_directory=None) as shared:
     asyncio.run(main())
 """
+FORK = """from gevent import monkey
+monkey.patch_all()
+import multiprocessing, time
+from libcpg.replication import ReplicatedDictionary
+
+with ReplicatedDictionary("green", [1], create=True, state_directory=None) as shared:
+    shared.wait_ready(None)
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(60,), daemon=True)
+    child.start()
+    for _ in range(300):
+        shared.set("key", b"")
+    print("written")
+"""
+PATCHED_LATER = """from libcpg.replication import Lock, ReplicatedDictionary
+
+with ReplicatedDictionary("green", [1], create=True, state_directory=None) as shared:
+    shared.wait_ready(None)
+    from gevent import monkey
+    monkey.patch_all()
+    for _ in range(100):  # A missed wake-up costs a second.
+        with Lock(shared, "job") as token:
+            shared.set("key", b"", lock=token)
+print("closed")
+"""
 
 
 @pytest.mark.parametrize("configuration", ["", "import libcpg.replication"], ids=["imported after patching", "imported before"])
@@ -75,3 +99,11 @@ def test_django_queries_beside_two_replicas(cluster, tmp_path, configuration):
 
 def test_application_keeps_its_own_loop_and_task(cluster):
     assert cluster[1].run(sys.executable, "-c", OWN_LOOP).stdout == "True\n"
+
+
+def test_a_forked_child_leaves_the_parents_replica_working(cluster):
+    assert cluster[1].run(sys.executable, "-c", FORK).stdout == "written\n"
+
+
+def test_a_replica_from_before_the_patch_writes_promptly_and_closes(cluster):
+    assert cluster[1].run(sys.executable, "-c", PATCHED_LATER).stdout == "closed\n"

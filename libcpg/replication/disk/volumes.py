@@ -33,7 +33,10 @@ def check_mounted(directory: Path) -> None:
     points = {mount.point for mount in mounts}
     entries = [entry if entry.point in points else entry._replace(point=_real(entry.point)) for entry in entries]
     if point := _missing_volume(_real(directory), entries, mounts):
-        problem = f"the state directory {directory} is on a volume that is not mounted, although {FSTAB} lists it; mount it"
+        problem = (
+            f"the state directory {directory} is on a volume that is not mounted, although {FSTAB} lists it; "
+            "mount it, or correct the entry if another volume belongs there"
+        )
         raise OSError(errno.ENODEV, problem, str(point))
 
 
