@@ -314,7 +314,7 @@ def test_every_view_shows_the_same_findings(name, monkeypatch, capsys):
         text = "".join(capsys.readouterr())
         assert [each.id for each in found if each.summary not in text or each.id not in text] == [], command
     if observed.snapshot:
-        text = metrics.render(Reading(0, observed.snapshot, {}, {}, {}, False), None, found).decode()
+        text = metrics.render(Reading(0, observed.snapshot, {}, {}, {}, False), None, metrics.diagnosed(observed)).decode()
         assert re.findall(r'^corosync_finding\{.*\bid="([^"]+)"', text, re.MULTILINE) == expected.split()
 
 
