@@ -30,9 +30,8 @@ def read() -> Dependents:
 
 def workload(snapshot: Snapshot, seconds: float = reader.PATIENT_SECONDS) -> Workload:
     """Ask the running Pacemaker, and use the background reader's forecast while that is current."""
-    return with_facts(
-        reader.read(seconds, publication.read(publication.ring_id(snapshot.representative, snapshot.sequence)).placements)
-    )
+    found = publication.read(publication.ring_id(snapshot.representative, snapshot.sequence))
+    return with_facts(reader.read(seconds, found.placements, found.workload.outages))
 
 
 def with_facts(found: Workload) -> Workload:

@@ -1,11 +1,12 @@
 """The background reader, which corosync-resources.service runs as root. It keeps the ``publication`` current.
 
-Every few seconds it asks for the CIB's version and the history of fences, and reads the rest only if either has changed.
+Every few seconds it asks for the CIB's version, the history of fences and pacemakerd's state, and reads the rest after a change.
 The scheduler runs in a thread of its own, without a poll's deadline, so that a slow forecast delays no news of an outage.
 """
 
 from __future__ import annotations
 
+import math
 import os
 import sys
 import time
@@ -22,9 +23,10 @@ from corosyncctl.guard.sbd import seconds_of
 from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.host import dependents
 from corosyncctl.pacemaker import publication, reader, tools
+from corosyncctl.pacemaker.forecast import seconds_until_rules_change
 from corosyncctl.pacemaker.publication import Placements, Publication, now
 from corosyncctl.pacemaker.state import State
-from corosyncctl.pacemaker.workload import Workload
+from corosyncctl.pacemaker.workload import Outage, Workload
 from corosyncctl.startup import collect_as_usual, command_line
 from corosyncctl.tool import Failed, printable
 from libquorum import Quorum, QuorumNotification, Track
@@ -44,6 +46,7 @@ ABSENT_POLLS: Final = 3
 """The reader exits once Pacemaker has been absent for this many polls."""
 _VERSION: Final = ("cibadmin", "--query", "--xpath=/cib", "--no-children")
 _HISTORY: Final = ("stonith_admin", "--history=*", "--output-as=xml")
+_LIFE_SIGN: Final = ("crmadmin", "--pacemakerd", "--quiet")
 
 
 class Publisher:
@@ -56,7 +59,8 @@ class Publisher:
         """What was seen when the state was read."""
         self._running: Future[Placements] | None = None
         self._placements: Placements | None = None
-        self._problem, self._problem_since = "", now()
+        self._problem, self._problem_since = publication.last_problem()  # A crash and a restart solve nothing.
+        self._outages: Sequence[Outage] = ()
         self._file: BinaryIO | None = None
 
     def poll(self) -> None:
@@ -65,7 +69,9 @@ class Publisher:
         self._problem = ""
         try:
             state = self._read(ring)
-            workload = dependents.with_facts(reader.examine(state, Deadline(tools.SERVICE, EXAMINE_SECONDS), self._place))
+            deadline = Deadline(tools.SERVICE, EXAMINE_SECONDS)
+            workload = dependents.with_facts(reader.examine(state, deadline, self._place, self._outages))
+            self._outages = workload.outages
             _note_resources(state)
         except Failed as failure:
             self._state, workload = None, Workload(unknown=str(failure))
@@ -81,10 +87,10 @@ class Publisher:
 
     def _read(self, ring: str) -> State:
         """The status also changes with time, as when a failure expires, so it is read at least once for each forecast."""
-        version, history = (output_of(command, reader.PATIENT_SECONDS) for command in (_VERSION, _HISTORY))
-        stamp = ring, version, history, self._placements is not None and self._placements.expires < now()
-        if self._state is None or stamp != self._stamp or not (version and history):
-            self._state, self._stamp = reader.fetch(reader.PATIENT_SECONDS)[0], stamp
+        replies = [output_of(command, reader.PATIENT_SECONDS) for command in (_VERSION, _HISTORY, _LIFE_SIGN)]
+        stamp = ring, replies, self._placements is not None and self._placements.expires < now()
+        if self._state is None or stamp != self._stamp or None in replies:
+            self._state, self._stamp = _without_messages(reader.fetch(reader.PATIENT_SECONDS)[0]), stamp
         return self._state
 
     def _place(self, state: State, settling: Collection[str], _deadline: Deadline) -> Sequence[NodeLoss]:
@@ -100,13 +106,23 @@ class Publisher:
         raise Failed(self._problem)
 
 
+def _without_messages(state: State) -> State:
+    """Remove what the agents have said about their failures, since they quote their parameters."""
+    for element in (*state.cib.iter("lrm_rsc_op"), *state.monitor.iter("failure")):
+        element.attrib.pop("exit-reason", None)
+        element.attrib.pop("exitreason", None)
+    return state
+
+
 def _forecast(state: State, settling: Collection[str], key: str) -> Placements:
+    deadline, expires = Deadline(tools.SERVICE, FORECAST_SECONDS), math.inf
     try:
-        found = reader.placements(state, settling, Deadline(tools.SERVICE, FORECAST_SECONDS))
+        expires = seconds_until_rules_change(state, deadline) + now()
+        found = reader.placements(state, settling, deadline)
     except Failed as failure:
         found = reader.unplanned(state, str(failure))
     interval = seconds_of(state.properties.get("cluster-recheck-interval", "")) or RECHECK_SECONDS
-    return Placements(key, now() + (interval if all(loss.is_planned for loss in found) else RETRY_SECONDS), found)
+    return Placements(key, min(expires, now() + (interval if all(it.is_planned for it in found) else RETRY_SECONDS)), found)
 
 
 def _ring() -> str:

@@ -7,6 +7,7 @@ next one matters.
 
 from __future__ import annotations
 
+import math
 import subprocess
 import tempfile
 import time
@@ -81,6 +82,20 @@ def forecast(state: State, deadline: Deadline, wanted: Collection[Role] | None =
             file.with_name("result.xml").replace(file)
             state, events = State(state.cib, _status(file, deadline)), []
     return outcome
+
+
+def seconds_until_rules_change(state: State, deadline: Deadline) -> float:
+    """Return for how long at least the rules about the time keep their results. Raises Failed.
+
+    The scheduler names the next limit of a range of dates, but not that of a recurring period, which can begin at any minute.
+    """
+    operations = {each.get("operation") for each in state.cib.iterfind("configuration//date_expression")}
+    limits = [math.inf]
+    if "date_spec" in operations:
+        limits.append(60 - time.time() % 60)
+    if operations - {"date_spec"} and (moment := forecast(state, deadline, ()).graph.get("recheck-by")):
+        limits.append(int(moment) - time.time())
+    return min(limits)
 
 
 def _can_lead_further(state: State, graph: Element) -> bool:

@@ -27,13 +27,18 @@ _forecasts: Final = WeakKeyDictionary[State, tuple[list[Role], bool]]()
 """The background reader examines the same state until Pacemaker changes, and must not run the scheduler each time."""
 
 
-def find(state: State, deadline: Deadline) -> list[Outage]:
-    """Return the outages in a partition that may run resources. No tool is run unless there is a fault. Raises Failed."""
+def find(state: State, deadline: Deadline, earlier: Collection[Outage] = ()) -> list[Outage]:
+    """Return the outages in a partition that may run resources. No tool is run unless there is a fault. Raises Failed.
+
+    While the controller is busy, those of the ``earlier`` reading last for as long as their roles have no node.
+    """
     down = [role for role in state.wanted_roles if not role.nodes]
     stopped = {role.resource for role in down if not role.promoted}
     down = [role for role in down if not (role.promoted and role.resource in stopped)]
-    if not state.is_dc_online or not _outages(state, down) or not _stays_as_it_is(state, 0, deadline):
+    if not state.is_dc_online or not _outages(state, down):
         return []
+    if not _stays_as_it_is(state, 0, deadline):
+        return _outages(state, [role for role in down if any(outage.label == role.label for outage in earlier)])
     if state not in _forecasts:
         enabled = _with_all_enabled(state)
         outcome = forecast(state if enabled is None else state_in(enabled, deadline), deadline, down)

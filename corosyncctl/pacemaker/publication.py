@@ -56,6 +56,7 @@ class Publication:
     problem: str = ""
     """Why a part of the reading is missing, as a clause."""
     problem_since: float = 0.0
+    """When the readings began to have problems; without one, the same as ``time``."""
 
 
 class Found(NamedTuple):
@@ -106,12 +107,19 @@ def read(ring: str) -> Found:
             return _outdated("has not read Pacemaker yet", is_late)
         return _outdated("is not running", False)
     age = now() - publication.time
+    is_failing = now() - publication.problem_since > FAILING_SECONDS
     if not is_alive or not 0 <= age <= CURRENT_SECONDS:
-        return _outdated(f"has not read Pacemaker for {age:.0f} s" if is_alive else "has exited", age > FAILING_SECONDS)
+        return _outdated(f"has not read Pacemaker for {age:.0f} s" if is_alive else "has exited", is_failing)
     if publication.ring != ring:
         return _outdated("has not read Pacemaker since the membership changed", False)
-    is_failing = now() - publication.problem_since > FAILING_SECONDS
     return Found(publication.workload, publication.placements, publication.problem if is_failing else "")
+
+
+def last_problem() -> tuple[str, float]:
+    """Return the problem that an earlier writer has left, and since when it had one."""
+    with suppress(OSError, ValueError):
+        return (publication := _read()[0]).problem, publication.problem_since
+    return "", now()
 
 
 def _outdated(predicate: str, is_failing: bool) -> Found:

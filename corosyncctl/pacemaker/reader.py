@@ -26,7 +26,7 @@ from corosyncctl.pacemaker.cib import is_true, last_action, state_of
 from corosyncctl.pacemaker.forecast import STOP_SECONDS, state_in
 from corosyncctl.pacemaker.publication import Placements, now
 from corosyncctl.pacemaker.state import State
-from corosyncctl.pacemaker.workload import Failover, UncleanNode, Workload
+from corosyncctl.pacemaker.workload import Failover, Outage, UncleanNode, Workload
 from corosyncctl.tool import Failed, listed
 from corosyncd import DEFAULT_STATE_DIRECTORY
 from libcmap import Cmap
@@ -66,10 +66,11 @@ def _too_late(seconds: float) -> str:
     return f"Pacemaker did not reply within {seconds:g} s"
 
 
-def read(seconds: float = PATIENT_SECONDS, known: Placements | None = None) -> Workload:
+def read(seconds: float = PATIENT_SECONDS, known: Placements | None = None, down: Collection[Outage] = ()) -> Workload:
     """Ask this node's Pacemaker, which must be running. This takes at most ``seconds`` plus EXAMINE_SECONDS.
 
-    The scheduler is run unless the ``known`` forecast is for the same input.
+    The scheduler is run unless the ``known`` forecast is for the same input. That lacks the agents' messages, so it is not
+    used to report their failures. ``down`` has the outages of the latest reading.
     """
 
     def place(state: State, settling: Collection[str], deadline: Deadline) -> Sequence[NodeLoss]:
@@ -78,21 +79,22 @@ def read(seconds: float = PATIENT_SECONDS, known: Placements | None = None) -> W
             and known.key == input_key(state, settling)
             and now() < known.expires
             and all(it.is_planned for it in known.losses)
+            and not (state.failures and any(obstacle.is_failure for it in known.losses for obstacle in it.obstacles))
         ):
             return known.losses
         return placements(state, settling, deadline)
 
     try:
-        return examine(*fetch(seconds), place)
+        return examine(*fetch(seconds), place, down)
     except Failed as failure:
         return Workload(unknown=str(failure))
 
 
-def examine(state: State, deadline: Deadline, place: Place) -> Workload:
+def examine(state: State, deadline: Deadline, place: Place, down: Collection[Outage] = ()) -> Workload:
     """Describe a live state. Raises Failed."""
     seconds = round(deadline.left())
     try:
-        found = _examined(state, deadline)
+        found = _examined(state, deadline, down)
     except Failed as failure:
         found = Workload(unknown=str(failure))
     if found.unknown or not deadline.left():  # A tool that was killed looks like one that has failed, or a busy controller.
@@ -178,7 +180,7 @@ def _is_hacluster() -> bool:
     return False
 
 
-def _examined(state: State, deadline: Deadline) -> Workload:
+def _examined(state: State, deadline: Deadline, earlier: Collection[Outage]) -> Workload:
     lost, roles = state.unclean, state.roles
     running = {role.label: nodes for role in roles if (nodes := [node for node in role.nodes if node not in lost])}
     held = {name: [role.label for role in roles if name in role.nodes and role.label not in running] for name in lost}
@@ -194,7 +196,7 @@ def _examined(state: State, deadline: Deadline) -> Workload:
         if lost and state.has("resources//resource[@managed='true']"):  # With nothing to manage, Pacemaker fences no node.
             unclean = _with_fences(unclean, state, deadline)
         elif not lost and any(not role.nodes for role in roles):
-            down = outages.find(state, deadline)
+            down = outages.find(state, deadline, earlier)
     enabled = {role.resource for role in roles}
     stopped.sort(key=lambda name: name not in enabled)  # A long list is cut short.
     return Workload(running, stopped, unclean, down, state.maintenance)

@@ -1,5 +1,6 @@
 """What Pacemaker would do about the loss of node a, in states from the distribution's scheduler. No daemon runs."""
 
+import math
 import os
 import subprocess
 import time
@@ -440,3 +441,18 @@ def test_a_shutdown_lock_counts_although_its_node_has_only_probed_the_resource_s
     cib.find("status/node_state[@uname='b']//lrm_resource[@id='web']").set("shutdown-lock", "1")
     found = losses.placements(forecast.state_in(cib, deadline), deadline, (), "abc")
     assert [list(loss.stranded) for loss in found] == [["web"], [], ["web"]]
+
+
+@pytest.mark.parametrize(
+    ("test", "least", "most"),
+    [
+        ('operation="gt" start="{soon}">', 500, 602),
+        ('operation="lt" end="{soon}">', 500, 602),
+        ('operation="lt" end="2000-01-01">', math.inf, math.inf),
+        ('operation="date_spec"><date_spec id="night" hours="0-5"/>', 0, 60),
+    ],
+)
+def test_a_rule_about_the_time_limits_how_long_a_forecast_holds(predict, test, least, most):
+    soon = time.strftime("%Y-%m-%d %H:%M:%SZ", time.gmtime(time.time() + 600))
+    predict(constraints=rule(f'<date_expression id="e" {test.format(soon=soon)}</date_expression>'))
+    assert least <= forecast.seconds_until_rules_change(tools.read_state(), Deadline("test", 60)) <= most

@@ -256,8 +256,8 @@ function liveSummary(view) {
   const ring = `${snapshot.ring.representative.toString(16)}.${snapshot.ring.sequence.toString(16)}`;
   const [verdict, tone] = !snapshot.quorate ? ["No quorum", "bad"]
     : snapshot.stalled ? ["Quorate, but stalled", "bad"]
-    : problems.some((problem) => problem.id === "split-brain-possible") ? ["Quorate, split brain possible", "bad"]
     : problems.some((problem) => problem.id === "failover-blocked") ? ["Failover blocked", "bad"]
+    : problems.some((problem) => problem.id === "split-brain-possible") ? ["Quorate, split brain possible", "bad"]
     : services.down.length || problems.some((problem) => problem.severity === "critical" && problem.id === "pacemaker-stopped") ? ["Resource down", "bad"]
     : problems.length ? ["Quorate, degraded", "warn"] : ["Quorate", "good"];
   return {

@@ -101,7 +101,9 @@ def read_pacemaker(snapshot: Snapshot, *, patient: bool = False, may_ask: bool =
         from corosyncctl.host import dependents
         from corosyncctl.pacemaker import reader
 
-        workload = reader.read(reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS, found.placements)
+        workload = reader.read(
+            reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS, found.placements, found.workload.outages
+        )
         return PacemakerReading(dependents.with_facts(workload), reader_failure=found.failure)
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
@@ -225,11 +227,12 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
     here = loaded.local.node_id if loaded.local else 0
     names = {node.node_id: printable(node.name) or f"node {node.node_id}" for node in loaded.nodes}
     names.setdefault(here, socket.gethostname())
+    pid_file = Path(loaded.settings.get("run_dir") or default_text("system.run_dir"), "corosync.pid")
+    was_running = _is_locked(pid_file)  # An exit after the record has been read would otherwise look like a crash.
     events = (_record if thorough else recent)(loaded.settings.get("state_dir") or DEFAULT_STATE_DIRECTORY)
     if thorough and supersedes(logged := _log({key: value.python() for key, value in loaded.keys}.get), events):
         events = logged
     files = files_of(loaded, None)
-    pid_file = Path(loaded.settings.get("run_dir") or default_text("system.run_dir"), "corosync.pid")
     observed = Observations(
         here,
         names,
@@ -239,7 +242,7 @@ def without_daemon(config: str, *, hung: bool = False, thorough: bool = False) -
         addresses={node.node_id: next(iter(node.links.values()), "") for node in loaded.nodes},
         files={here: files} if files else {},
         uptimes={here: uptime()},
-        process=_is_locked(pid_file) if loaded.settings else None,
+        process=(was_running or _is_locked(pid_file)) if loaded.settings else None,
         process_started=_modified(pid_file),
         services=_services(device=any(key == "quorum.device.net.host" for key, _ in loaded.keys)),
     )

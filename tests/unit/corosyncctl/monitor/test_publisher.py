@@ -146,3 +146,35 @@ def test_a_reader_that_never_gets_as_far_as_its_file_is_a_finding(host):
     assert findings() == []
     os.utime(publication.FILE.parent, (0, 0))
     assert findings() == ["resources-unknown"]
+
+
+def test_a_reader_that_crashes_during_each_forecast_is_a_finding(host, monkeypatch):
+    host.may_finish.clear()
+    monkeypatch.setattr(publisher, "WAIT_SECONDS", 0)
+    for _ in range(3):
+        host.publisher = publisher.Publisher()
+        poll(host, FAILING_SECONDS / 2 + 1)
+        host.publisher._file.close()
+    assert findings() == ["resources-unknown"]
+
+
+def test_the_file_has_no_message_of_an_agent(host, monkeypatch):
+    failure = '<failures><failure op_key="power_start_0" node="n2" task="start" exitreason="no reply from bmc7"/></failures>'
+    monkeypatch.setattr(tools, "read_monitor", lambda _: fromstring(MONITOR.replace("</result>", f"{failure}</result>")))
+    poll(host)
+    assert ("power_start_0 on n2" in publication.FILE.read_text(), "bmc7" in publication.FILE.read_text()) == (True, False)
+
+
+def test_a_forecast_expires_when_a_rule_about_the_time_changes(host, monkeypatch):
+    monkeypatch.setattr(publisher, "seconds_until_rules_change", lambda *_: 20)
+    for seconds, runs in ((0, 1), (19, 1), (2, 2)):
+        poll(host, seconds)
+        assert host.runs == runs
+
+
+def test_a_hung_pacemakerd_gives_unknown(host, monkeypatch):
+    poll(host)
+    monkeypatch.setattr(publisher, "output_of", lambda command, _: None if command[0] == "crmadmin" else str(host.epoch))
+    monkeypatch.setattr(tools, "read_monitor", lambda _: None)
+    poll(host)
+    assert "crm_mon failed" in verdicts()
