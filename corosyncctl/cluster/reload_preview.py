@@ -16,8 +16,8 @@ from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.restart_scope import needing_all_stopped
 from corosyncctl.cluster.snapshot import Reader
 from corosyncctl.tool import printable
+from corosyncd.config.addresses import is_numeric
 from corosyncd.config.problems import LoadedConfiguration
-from corosyncd.config.resolver import is_numeric
 from corosyncd.config.ring_parameters import derive
 from corosyncd.config.schema import setting_of
 from corosyncd.config.setting import OnReload

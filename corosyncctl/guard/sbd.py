@@ -21,7 +21,7 @@ from corosyncctl.guard.steps import Continue, How, Lose, Reconfigure, Start, Ste
 from corosyncctl.guard.verdict import Obstacle, Verdict
 from corosyncctl.guard.vote_change import TWO_NODE
 from corosyncctl.tool import listed
-from corosyncd.config.resolver import is_numeric
+from corosyncd.config.addresses import is_numeric
 from corosyncd.icmap.values import integer_of
 
 FENCE_TIMEOUT: Final = "stonith-watchdog-timeout"

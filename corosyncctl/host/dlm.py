@@ -6,8 +6,6 @@ import re
 from pathlib import Path
 from typing import Final
 
-from corosyncctl.cluster import init_system
-from corosyncctl.cluster.programs import NoReply
 from corosyncctl.guard.facts import Dlm
 
 SERVICE: Final = "dlm"
@@ -37,6 +35,9 @@ def read() -> Dlm | None:
 
 def fences_at_start() -> bool:
     """Return whether DLM's service is enabled, and fences the nodes that it has not seen."""
+    from corosyncctl.cluster import init_system
+    from corosyncctl.cluster.programs import NoReply
+
     is_off = re.search(r"^enable_(startup_)?fencing\s*=\s*0", _text(FILE), re.MULTILINE)
     try:
         return not is_off and bool(init_system.is_enabled(SERVICE))

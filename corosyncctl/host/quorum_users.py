@@ -8,7 +8,7 @@ from typing import Final
 
 from coroipc.library import Deadline
 from corosyncctl.guard.facts import Dependents
-from corosyncctl.host import dlm, sbd
+from corosyncctl.host import dlm
 from corosyncd import sbd_processes
 
 PROXMOX_WATCHDOG: Final = Path("/run/watchdog-mux.active")
@@ -21,5 +21,9 @@ def read() -> Dependents:
     """Return the running sbd, DLM and HA manager. No program is started unless sbd runs."""
     if os.environ.get("COROSYNC_INSTANCE"):
         return Dependents()
-    own = sbd.read(Deadline(sbd.SERVICE, ASK_SECONDS)) if sbd_processes.inquisitor() else None
+    own = None
+    if sbd_processes.inquisitor():
+        from corosyncctl.host import sbd
+
+        own = sbd.read(Deadline(sbd.SERVICE, ASK_SECONDS))
     return Dependents(sbd=own, dlm=dlm.read(), proxmox_ha=PROXMOX_WATCHDOG.exists())

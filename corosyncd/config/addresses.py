@@ -21,6 +21,15 @@ def default_ip_version(transport: str) -> str:
     return "ipv4" if transport == "udp" else "ipv6-4"
 
 
+def is_numeric(name: str) -> bool:
+    """Return whether this is a numeric address, optionally with an interface (``fe80::1%eth0``), rather than a host name."""
+    try:
+        ip_address(name.partition("%")[0])
+    except ValueError:
+        return False
+    return True
+
+
 def unusable(address: str) -> tuple[str, str] | None:
     """If a numeric address is unusable for a node, return the error message and a description of what is allowed."""
     numeric = ip_address(address.partition("%")[0])

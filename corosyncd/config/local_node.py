@@ -8,7 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from ipaddress import ip_address
 
-from corosyncd.config.resolver import Resolver, is_numeric
+from corosyncd.config.addresses import is_numeric
+from corosyncd.config.resolver import Resolver
 
 
 def find(entries: Sequence[tuple[str, str]], host_name: str, local_addresses: Iterable[str], resolver: Resolver) -> int | None:

@@ -12,11 +12,10 @@ from contextlib import suppress
 from ipaddress import ip_address
 
 from corosyncd.config import knet, udp
-from corosyncd.config.addresses import default_ip_version, unusable
+from corosyncd.config.addresses import default_ip_version, is_numeric, unusable
 from corosyncd.config.document import Document, NodeEntry
 from corosyncd.config.problems import RingNode
 from corosyncd.config.reader import quoted
-from corosyncd.config.resolver import is_numeric
 from corosyncd.config.schema import DEFAULT_PORT
 from corosyncd.config.typos import address_fault
 from corosyncd.icmap.values import uint32

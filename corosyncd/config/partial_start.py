@@ -10,9 +10,9 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 from corosyncd.config import knet, udp
+from corosyncd.config.addresses import is_numeric
 from corosyncd.config.document import Document
 from corosyncd.config.problems import RingNode, UnresolvedLink
-from corosyncd.config.resolver import is_numeric
 from corosyncd.config.rules import expects_too_few_votes, totem_settings
 
 

@@ -13,9 +13,10 @@ import threading
 import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, wait
-from ipaddress import ip_address
 from queue import SimpleQueue
 from typing import Any, Final, Protocol
+
+from corosyncd.config.addresses import is_numeric
 
 TIMEOUT_SECONDS: Final = 40.0
 """How long to wait without any response.
@@ -150,15 +151,6 @@ def _reverse(address: str) -> list[str]:
         return [socket.getnameinfo((address, 0), socket.NI_NAMEREQD)[0]]
     except OSError:
         return []
-
-
-def is_numeric(name: str) -> bool:
-    """Return whether this is a numeric address, optionally with an interface (``fe80::1%eth0``), rather than a host name."""
-    try:
-        ip_address(name.partition("%")[0])
-    except ValueError:
-        return False
-    return True
 
 
 def _numeric(address: str | int, _port: int | bytes, _flow: int = 0, scope: int = 0) -> str:

@@ -14,10 +14,10 @@ import re
 from collections.abc import Mapping
 
 from corosyncd.config import knet, ring_parameters, totem_keys
+from corosyncd.config.addresses import is_numeric
 from corosyncd.config.document import Document
 from corosyncd.config.problems import STATUS_STATE_DIRECTORY
 from corosyncd.config.reader import quoted
-from corosyncd.config.resolver import is_numeric
 
 FLAGS = ("block_unlisted_ips", "cancel_token_hold_on_retransmit", "extensions", *ring_parameters.EXTENSIONS)
 """The flags that are yes or no in the file but 0 or 1 at run time."""

@@ -10,8 +10,8 @@ from ipaddress import IPv6Address, ip_address
 from itertools import islice
 from typing import Final
 
+from corosyncd.config.addresses import is_numeric
 from corosyncd.config.problems import MAXIMUM_PROBLEMS, Place
-from corosyncd.config.resolver import is_numeric
 
 _UNUSUAL: Final = re.compile(r"(?:^|(?<=[ \t]))#.*|([^\t\r\n\0 -~])", re.MULTILINE)
 """Matches a comment, or captures a character outside printable ASCII."""

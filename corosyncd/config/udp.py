@@ -8,11 +8,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from ipaddress import ip_address
 
-from corosyncd.config.addresses import BROADCAST
+from corosyncd.config.addresses import BROADCAST, is_numeric
 from corosyncd.config.defaults import default_number
 from corosyncd.config.document import Document
 from corosyncd.config.reader import quoted
-from corosyncd.config.resolver import is_numeric
 from corosyncd.config.settings import MulticastSettings
 from corosyncd.icmap.values import text, uint16
 

@@ -21,7 +21,8 @@ from corosyncctl.cluster.interfaces import Interface
 from corosyncctl.cluster.programs import PING_SEND_BUFFER, output_of
 from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.diagnose.model.observations import Network, Peer
-from corosyncd.config.resolver import is_numeric, lookup
+from corosyncd.config.addresses import is_numeric
+from corosyncd.config.resolver import lookup
 
 PINGS: Final = 5
 """The number of small pings sent to each address, and also of full-sized ones."""

@@ -8,10 +8,11 @@ from functools import partial
 from typing import Any
 
 from corosyncd.config import knet
+from corosyncd.config.addresses import is_numeric
 from corosyncd.config.document import Document
 from corosyncd.config.load import THIS_HOST, HostFacts
 from corosyncd.config.problems import LoadedConfiguration
-from corosyncd.config.resolver import SystemResolver, is_numeric, lookup
+from corosyncd.config.resolver import SystemResolver, lookup
 from corosyncd.daemon.children.lookups import Answers, Question
 from corosyncd.icmap.values import text_of
 
