@@ -36,4 +36,4 @@ def test_expel_finds_pacemaker_or_refuses():
         assert (status, "it runs there, but cannot be asked here" in text) == (1, True), text
         cluster.install("cibadmin", "exit 1")
         status, text = expel(1, cluster.path)
-        assert (status, "Pacemaker is running but does not respond" in text) == (1, True), text
+        assert (status, "it is running but does not respond" in text) == (1, True), text
