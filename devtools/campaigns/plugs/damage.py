@@ -16,6 +16,7 @@ class Damage(NamedTuple):
     """Whether the manual lists it under "What no check can see"."""
     is_latent: bool = False
     """Whether a running service does not notice it, so that it may also strike the active host."""
+    stops_replication: bool = False
 
 
 def _package(name, afterwards=""):
@@ -62,7 +63,7 @@ def _constraint(name, resource, options):
 _AGENTS = "/usr/lib/ocf/resource.d/heartbeat"
 _PASSWORD = "/etc/pacemaker/switch-password"
 _PGPASS = "/var/lib/postgresql/.pgpass"
-_RECONNECT = "psql -U postgres -c 'SELECT pg_terminate_backend(pid) FROM pg_stat_wal_receiver'"
+_RECONNECT = "psql -U postgres -Atc 'SELECT pid FROM pg_stat_wal_receiver' | xargs --no-run-if-empty kill"
 _FIREWALL = "table inet lab { chain input { type filter hook input priority 0; tcp dport 80 reject; }; }"
 _PURGE = "cp -a /etc/nginx /root/original; apt-get purge --yes nginx nginx-common"
 _REINSTALL = "dpkg --install /srv/packages/nginx*.deb; systemctl disable nginx; rm -r /etc/nginx; mv /root/original /etc/nginx"
@@ -104,6 +105,6 @@ DAMAGES = (
     _constraint("database's address banned", "database-address", "--ban --node $HOST"),
     _edited("passwords", "fence password outdated", _PASSWORD, "s/.*/old/", is_latent=True),
     _lost("passwords", "fence password missing", _PASSWORD),
-    _edited("passwords", "replication password outdated", _PGPASS, "s/secret/old/", _RECONNECT),
+    _edited("passwords", "replication password outdated", _PGPASS, "s/secret/old/", _RECONNECT, stops_replication=True),
     Damage("passwords", "postgres account expired", "chage --expiredate 1 postgres", "chage --expiredate -1 postgres"),
 )
