@@ -37,8 +37,8 @@ def host(agent="systemd:nginx", *, name="b", mount="", mounted_on="a", tags="", 
     )
 
 
-def command(program, ignore="no"):
-    return f"ExecStart={{ path={program} ; argv[]={program} -g daemon on; ; ignore_errors={ignore} ; pid=0 }}"
+def command(program, ignore="no", key="ExecStart"):
+    return f"{key}={{ path={program} ; argv[]={program} -g daemon on; ; ignore_errors={ignore} ; pid=0 }}"
 
 
 @pytest.mark.parametrize(
@@ -64,6 +64,58 @@ def test_a_unit_needs_its_program_unless_storage_provides_it(monkeypatch, shown,
         (True, bool(fault)),
         (True, bool(doubt)),
     ]
+
+
+def before(program, ignore="no"):
+    return command(program, ignore, "ExecStartPre")
+
+
+def environment(path, ignore="no"):
+    return f"EnvironmentFiles={path} (ignore_errors={ignore})"
+
+
+@pytest.mark.parametrize(
+    ("lines", "fault"),
+    [
+        ([before("/opt/absent", "yes"), before("/bin/sh"), before("/run/generated")], ""),
+        ([before("/opt/absent"), before("/bin/sh")], "/opt/absent, which nginx.service runs, is missing"),
+        ([before("/etc/passwd")], "/etc/passwd, which nginx.service runs, is not executable"),
+        ([before("/srv/script"), before("/opt/absent")], "/opt/absent, which nginx.service runs, is missing"),
+        ([environment("/etc/absent", "yes"), environment("/etc/passwd"), environment("/etc/pass*")], ""),
+        ([environment("/run/generated"), environment("/srv/settings")], ""),
+        ([environment("/etc/absent"), environment("/etc/passwd")], "/etc/absent, which nginx.service reads, is missing"),
+        (["User=root", "Group=54321"], ""),
+        (["User=absent", "DynamicUser=yes"], ""),
+        (["User=absent"], "the user absent, as which nginx.service runs, does not exist"),
+        (["Group=absent"], "the group absent, as which nginx.service runs, does not exist"),
+        (["Requires=sysinit.target srv.mount idle.service running.service"], ""),
+        (["Requires=idle.service absent.service"], "the unit absent.service, which nginx.service requires, is missing"),
+        (["Requires=masked.socket"], "the unit masked.socket, which nginx.service requires, is masked"),
+    ],
+)
+def test_a_unit_needs_its_scripts_environment_accounts_and_required_units(monkeypatch, lines, fault):
+    shown = {
+        "nginx": "\n".join(["Id=nginx.service", "LoadState=loaded", command("/bin/sh"), *lines]),
+        "idle.service": "LoadState=loaded\nActiveState=inactive",
+        "running.service": "LoadState=masked\nActiveState=active",
+        "absent.service": "Id=absent.service\nLoadState=not-found",
+        "masked.socket": "Id=masked.socket\nLoadState=masked",
+    }
+    monkeypatch.setattr(software, "output_of", lambda words, seconds: "\n\n".join(map(shown.get, words[words.index("--") + 1 :])))
+    assert host(mount="/srv").check(["web"])["web"].fault == fault
+
+
+def test_a_program_that_this_user_cannot_see_is_not_missing(monkeypatch):
+    stat = os.stat
+
+    def refuse(path, **options):
+        if path == "/opt/private/web":
+            raise PermissionError
+        return stat(path, **options)
+
+    monkeypatch.setattr(software, "output_of", lambda _, seconds: f"LoadState=loaded\n{command('/opt/private/web')}")
+    monkeypatch.setattr(os, "stat", refuse)
+    assert host().check(["web"]) == {"web": Checked()}
 
 
 def test_an_agent_must_be_installed(monkeypatch, tmp_path):
