@@ -14,6 +14,7 @@ import os
 import re
 import sys
 from typing import Final
+from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.credentials import cut
 from corosyncctl.cluster.programs import run
@@ -47,12 +48,40 @@ def validate(host: Host, resource: str) -> Checked:
     """Return what a resource's agent says of this host. Raises Failed."""
     if os.geteuid():
         return Checked(doubt="only root can run its agent")
+    if device := missing_device(host, resource):
+        return Checked(f"its device {device} is missing")
     with copy_of(host.state.cib) as file:
         command = ("env", f"CIB_file={file}", *_CONFINED, "crm_resource", "--validate", f"--resource={resource}")
         status, output = run(*command, seconds=VALIDATE_SECONDS)
     if status == -1:
         return Checked(doubt=f"its agent did not finish within {VALIDATE_SECONDS} s")
     return interpret(host, status, output)
+
+
+def missing_device(host: Host, resource: str) -> str:
+    """Return a file system's device if it is missing and no other resource can provide it, or else "".
+
+    The agent accepts any device, since it may be a volume that is activated first.
+    """
+    device = host.state.parameters(resource).get("device", "")
+    if not host.agents[resource].endswith(":Filesystem") or not device.startswith("/dev/") or os.path.exists(device):
+        return ""
+    may_vary = host.state.primitives[resource].find("instance_attributes/rule") is not None
+    return "" if may_vary or _may_follow_another(host.state.cib, resource) else device
+
+
+def _may_follow_another(cib: Element, resource: str) -> bool:
+    """Return whether a group or a constraint may make a resource depend on another."""
+    names = {resource}
+    for kind in ("group", "clone", "master", "bundle", "tag"):  # Each can contain the earlier ones.
+        for parent in cib.iter(kind):
+            members = [it.get("id") for it in parent if it.tag in ("primitive", "group", "obj_ref")]
+            if kind == "group" and resource in members[1:]:
+                return True
+            if names.intersection(members):
+                names.add(parent.get("id", ""))
+    dependents = {"rsc_order": "then", "rsc_colocation": "rsc", "resource_ref": "id"}
+    return any(it.get(attribute) in names for tag, attribute in dependents.items() for it in cib.iter(tag))
 
 
 def interpret(host: Host, status: int, output: str) -> Checked:

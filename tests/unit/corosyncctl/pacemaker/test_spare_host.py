@@ -156,6 +156,30 @@ def test_a_complaint_counts_only_if_a_healthy_passive_host_cannot_have_it(status
     assert (bool(found.fault), bool(found.doubt)) == (is_fault, not is_fault)
 
 
+@pytest.mark.parametrize(
+    ("device", "relations", "is_missing"),
+    [
+        ("/dev/absent", "", True),
+        (
+            "/dev/absent",
+            '<group id="g"><primitive id="web"/><primitive id="other"/></group><rsc_order first="g" then="x"/>',
+            True,
+        ),
+        ("/dev/null", "", False),
+        ("server:/export", "", False),
+        ("/dev/absent", '<group id="g"><primitive id="volume"/><primitive id="web"/></group>', False),
+        ("/dev/absent", '<group id="g"><primitive id="web"/></group><rsc_order first="drbd" then="g"/>', False),
+        ("/dev/absent", '<rsc_colocation rsc="web" with-rsc="drbd"/>', False),
+        ("/dev/absent", '<tag id="t"><obj_ref id="web"/></tag><resource_set><resource_ref id="t"/></resource_set>', False),
+    ],
+)
+def test_a_file_system_needs_its_device_unless_another_resource_comes_first(device, relations, is_missing):
+    spare = host("ocf:heartbeat:Filesystem", device=device)
+    assert spare.state.parameters("web") == {"device": device}
+    spare.state.cib.append(fromstring(f"<relations>{relations}</relations>"))
+    assert validation.missing_device(spare, "web") == (device if is_missing else "")
+
+
 def test_an_agents_complaint_is_cut_before_a_password():
     assert "hunter2" not in validation.interpret(host(), 5, "ERROR: cannot log in with password hunter2").fault
 
