@@ -100,7 +100,8 @@ def combine(reports: Mapping[str, NodeReport], losses: Sequence[NodeLoss] = ()) 
         first_passes: dict[str, Result] = {}
         nodes: dict[Result, list[str]] = {}
         for node, result in results.items():
-            shown = first_passes.setdefault(result.suggestion, result) if result.severity is Severity.PASS else result
+            is_alike = result.severity is Severity.PASS and rule != "software"  # Each host is asked about other resources.
+            shown = first_passes.setdefault(result.suggestion, result) if is_alike else result
             nodes.setdefault(shown, []).append(node)
         found += [SharedResult(rule, result, names) for result, names in nodes.items()]
     return found

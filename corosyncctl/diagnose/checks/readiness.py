@@ -84,7 +84,8 @@ def fencing(measured: HostMeasurements) -> Result:
 def software(measured: HostMeasurements) -> Result:
     """A passive host drifts, and Pacemaker notices that only when it starts a resource there.
 
-    So each resource that a failover would put on this host is examined. A unit must not be masked, and its program must exist.
+    So each resource that a failover would put on this host is examined. A unit must not be masked, and the programs, files,
+    accounts and units that it needs must exist. So must a file system's device, unless another resource may provide it.
     An OCF agent validates its resource, with all file systems read-only. A complaint that can be due to storage that is not
     mounted yet leaves the resource unchecked. With --ssh, the files that the resources' parameters name are compared too, and
     so is Pacemaker's key if there is a remote node, a guest or a bundle.

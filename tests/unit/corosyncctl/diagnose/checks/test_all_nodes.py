@@ -32,6 +32,11 @@ def test_a_check_that_all_nodes_pass_takes_one_line():
     assert shown("disk", a=first, b=second) == [(Severity.PASS, "100 MiB")]
 
 
+def test_each_host_shows_for_which_resources_it_has_the_software():
+    active, spare = (NodeReport({"software": Result(Severity.PASS, text)}) for text in ("none", "web"))
+    assert shown("software", a=active, b=spare) == [(Severity.PASS, "a: none"), (Severity.PASS, "b: web")]
+
+
 @pytest.mark.parametrize(
     ("other", "severity", "text"),
     [
