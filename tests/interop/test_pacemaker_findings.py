@@ -139,7 +139,8 @@ def test_only_the_failed_fences_of_this_incident_block_a_failover(cluster):
         assert wait_for(first, "FAILOVER BLOCKED")[0] == 2
         assert fences(first, "failed") >= 2
     cluster.settle()
-    wait_until(lambda: not fences(first, "pending") and status(first)[0] == 0, "the end of the incident")
+    wait_until(lambda: not fences(first, "pending") and status(first)[0] == 1, "the end of the incident")
+    wait_for(first, "the last attempt to fence node2 has failed")
     (lab.folder / "broken").rename(lab.folder / "held")
     crash(second)
     wait_until(lambda: fences(first, "pending"), "the fence")
