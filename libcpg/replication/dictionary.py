@@ -175,7 +175,7 @@ class ReplicatedDictionary(Replica[DictionaryState]):
 
         If this replica catches up by snapshot, it reports only the last of the changes that it missed for each key.
         """
-        watch = self.read(lambda state: Watch(state, prefix, self._new_queue()), local=local, timeout=timeout)
+        watch = self.read(lambda state: Watch(state, prefix), local=local, timeout=timeout)
         watch._check_may_wait = self._check_may_wait
         return watch
 

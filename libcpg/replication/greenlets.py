@@ -4,8 +4,8 @@ Under gevent, a replica's thread is a greenlet, and asyncio keeps both per nativ
 replica's loop as their own: Django would refuse their queries, and a second replica could not start its loop. A greenlet can be
 switched out in any blocking call, so the two are exchanged in greenlet's trace function.
 
-gevent may also patch the standard library after this package has been imported, as with gunicorn's ``--preload``. So a replica
-looks up ``queue.SimpleQueue`` when it opens.
+gevent may also patch the standard library after this package has been imported, as with gunicorn's ``--preload``. So the modules
+look up ``queue.SimpleQueue`` no earlier than when a replica opens.
 """
 
 from __future__ import annotations

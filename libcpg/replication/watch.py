@@ -98,9 +98,9 @@ class Subscription:
 class Watch(Subscription):
     """An iterator over changes, for one thread. It ends when the watch or its dictionary is closed."""
 
-    def __init__(self, state: DictionaryState, prefix: str, signals: queue.SimpleQueue[None]) -> None:
+    def __init__(self, state: DictionaryState, prefix: str) -> None:
         """Do not construct this directly; use ``ReplicatedDictionary.watch``."""
-        self._signals = signals  # Unlike an Event, it is safe in a signal handler.
+        self._signals: queue.SimpleQueue[None] = queue.SimpleQueue()  # Unlike an Event, it is safe in a signal handler.
         self._check_may_wait: Callable[[], None] = lambda: None
         super().__init__(state, prefix, partial(_signal, self._signals))
 
