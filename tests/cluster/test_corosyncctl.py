@@ -206,9 +206,10 @@ def expel_and_leave(cluster: Lab) -> None:
     assert "○ node3             -  127.0.0.3  down" in text
     assert "\n\nFAIL daemon-killed: node3 left at " in text
     assert ctl(node, "wait --members all --timeout 0") == (1, "corosyncctl: after 0 s node3 is missing\n")
-    refusal = "Refused: without {}, {} would lose quorum: 1 vote present, 2 needed. Bring back node3 first.\n"
-    assert ctl(node, "leave") == (1, refusal.format("node1", "node2"))
-    assert ctl(node, "expel node2") == (1, refusal.format("node2", "node1"))
+    refusal = "Refused: without node1, node2 would lose quorum: 1 vote present, 2 needed. Bring back node3 first.\n"
+    assert ctl(node, "leave") == (1, refusal)
+    refusal = "Refused: without node1 or node2, the cluster would lose quorum (node3 is missing). Bring back node3.\n"
+    assert ctl(node, "expel node2") == (1, refusal)
     assert ctl(node, "quorum --without node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
     assert ctl(node, "expel node3") == (1, "corosyncctl: node3 is not a member; members are node1, node2\n")
     status, text = ctl(cluster[2], "leave --force")
