@@ -3,7 +3,7 @@
 A job that is left over from a lost lock makes the same calls as one that never needed the lock. So nothing is inferred: on a
 dictionary with locks, each write has tokens, from its ``lock`` argument or its enclosing blocks, or it passes ``lock=False``.
 The blocks do not suffice while the task also has a lock from ``acquire``, whose token they would leave out. An argument adds to
-the open blocks, or a former leader could go on writing under an inner lock, which it simply acquires anew.
+the open blocks, or a former leader could go on writing under an inner lock, which it simply reacquires.
 """
 
 from __future__ import annotations
