@@ -3,9 +3,8 @@
 The map is kept in parts, each with its own age, so that a read refreshes only the parts that it covers. Every reply is assembled
 from the same parts, and a part is only ever replaced by a newer one. Hence no counter runs backwards from one reply to the next.
 
-The main process's parts are read directly. The engines' counters form one part, which is requested by message. If that part is
-too old and only one of its keys is wanted, the engines send just a *fragment*: the key's connection, and their totals. Fragments
-are newer than the part, and are dropped when it is replaced.
+The main process's parts are read directly. The engines' counters form one part, which is requested by message. For a read of one
+of its keys, the engines send just that connection and their totals, and the rest of the part counts as too old.
 
 Names and types are in docs/protocol/client-api.md §2.5, and in docs/reference/statistics.md for keys that upstream lacks.
 """
@@ -18,7 +17,7 @@ from typing import NamedTuple
 
 from corosyncd.executive.engine_state import EngineState
 from corosyncd.icmap.values import Value, uint64
-from corosyncd.link.messages import KEY_ONLY, ConnectionChanged, RequestStatistics, Statistics
+from corosyncd.link.messages import WITH_SIBLINGS, ConnectionChanged, RequestStatistics, Statistics
 
 SNAPSHOT_AGE = 0.1
 """Seconds for which a part is reused."""
@@ -59,9 +58,6 @@ class Snapshots:
         """The time and the result of the last read of each part."""
         self._of_engines: Values = {}
         self._collected_at = -inf
-        self._fragments: Values = {}
-        """The engines' replies for single keys. The oldest arrived at ``_fragments_since``."""
-        self._fragments_since = -inf
         self._token = 0
         self._asked_for = ""
         """The prefix of the collection in progress: a single key, or "" for all counters."""
@@ -76,18 +72,14 @@ class Snapshots:
     def request(self, engine: EngineState, token: int, prefix: str, now: float) -> None:
         """Reply with the parts that can have keys under ``prefix``, once any that are too old have been refreshed.
 
-        A prefix that ends with KEY_ONLY gets just its key, so that the reply's cost does not grow with the part.
+        A prefix that ends with WITH_SIBLINGS gets only those, so that the reply's cost does not grow with the part.
         """
-        key = prefix.removesuffix(KEY_ONLY)
-        if key != prefix and key in self._fragments and now - self._fragments_since <= SNAPSHOT_AGE:
-            engine.send(Statistics(token, {key: self._fragments[key]}))
-            return
         request = _Request(engine, token, prefix)
-        fresh = not self._outdated and now - self._collected_at <= SNAPSHOT_AGE
+        wanted = prefix if prefix.endswith(WITH_SIBLINGS) else ""
+        fresh = not wanted and not self._outdated and now - self._collected_at <= SNAPSHOT_AGE
         if fresh or not _concerns_engines(prefix) or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
             self._reply(request, now)
             return
-        wanted = "" if key == prefix else prefix
         if self._waiting and (self._outdated or self._asked_for not in ("", wanted)):
             self._later.append(request)
             return
@@ -131,16 +123,12 @@ class Snapshots:
 
     def forget_engines(self) -> None:
         """Invalidate the engines' counters."""
-        self._outdated, self._fragments = True, {}
+        self._outdated = True
 
     def _reply(self, request: _Request, now: float) -> None:
         values: Values = {}
-        key = request.prefix.removesuffix(KEY_ONLY)
         for part in self._parts(request.prefix, now):
-            if key == request.prefix:
-                values |= part
-            elif key in part:
-                values[key] = part[key]
+            values |= _siblings(request.prefix, part) if request.prefix.endswith(WITH_SIBLINGS) else part
         request.engine.send(Statistics(request.token, values))
 
     def _parts(self, wanted: str, now: float) -> list[Values]:
@@ -165,28 +153,26 @@ class Snapshots:
                 values[f"stats.ipcs.global.{total}"] = uint64(sum(int.from_bytes(share, "little") for share in shares) & _U64)
         waiting, self._waiting = self._waiting, []
         if self._asked_for:
-            self._keep_fragment(values, now)
-            key = self._asked_for.removesuffix(KEY_ONLY)
+            # Requests beyond WAITING_LIMIT get the part at any age.
+            self._of_engines |= {name: value for name, value in values.items() if name in self._of_engines}
             for request in waiting:
-                request.engine.send(Statistics(request.token, {key: values[key]} if key in values else {}))
+                request.engine.send(Statistics(request.token, _siblings(self._asked_for, values)))
         else:
-            self._of_engines, self._collected_at, self._fragments = values, now, {}
+            self._of_engines, self._collected_at = values, now
             for request in waiting:
                 self._reply(request, now)
         self._serve_later(now)
-
-    def _keep_fragment(self, values: Values, now: float) -> None:
-        """Keep a reply for further reads. Also update the whole part, which requests beyond WAITING_LIMIT get at any age."""
-        self._of_engines |= {name: value for name, value in values.items() if name in self._of_engines}
-        if now - self._fragments_since > SNAPSHOT_AGE:
-            self._fragments, self._fragments_since = {}, now
-        if not self._outdated:
-            self._fragments |= values
 
     def _serve_later(self, now: float) -> None:
         later, self._later = self._later, []
         for engine, token, prefix in later:
             self.request(engine, token, prefix, now)
+
+
+def _siblings(key: str, values: Values) -> Values:
+    """Return the values whose keys differ from this one only after the last dot."""
+    parent = key.rpartition(".")[0]
+    return {name: value for name, value in values.items() if name.rpartition(".")[0] == parent}
 
 
 def _concerns_engines(prefix: str) -> bool:

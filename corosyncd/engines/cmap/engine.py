@@ -29,7 +29,7 @@ from corosyncd.engines.quota import Quota
 from corosyncd.icmap import rules
 from corosyncd.icmap.changes import FLAGS, Track
 from corosyncd.icmap.values import NO_VALUE, Value, uint64
-from corosyncd.link.messages import KEY_ONLY
+from corosyncd.link.messages import WITH_SIBLINGS
 from corosyncd.totem.events import RingId
 from libcmap import messages
 from libcmap.messages import RESPONSE_IDS, Map, Request, Response
@@ -42,6 +42,8 @@ REQUESTS_WAITING = 32
 """The limit on a client's pipelined requests, beyond which it is disconnected. libcmap never pipelines."""
 LISTED_SECONDS = 1.0
 """Seconds for which a get request may use the cached statistics that an iteration has just returned."""
+REUSE_SECONDS = 0.02
+"""Seconds for which a get request may use earlier replies. Each has all counters of a link or connection."""
 GET_BUFFER_MAX = 1048576 - 40
 """The largest get buffer for which the padded reply still fits a client's ring buffer."""
 
@@ -99,6 +101,9 @@ class CmapEngine(Engine):
         # The requests that wait for the snapshot in progress, and those that wait for the next one.
         self._asked: list[_Question] = []
         self._asking: list[_Question] = []
+        self._recent: dict[str, Value] = {}
+        self._recent_until = 0.0
+        self._outdated_since_asked = False
         self._requests: dict[int, tuple[type[Any], Callable[[CmapConnection, Any], bytes | None]]] = {
             Request.SET: (messages.SetRequest, self._set),
             Request.DELETE: (messages.DeleteRequest, self._delete),
@@ -179,12 +184,24 @@ class CmapEngine(Engine):
         self._asking.append(_Question(connection, prefix, answer))
         self._request_statistics()
 
+    def _forget_statistics(self) -> None:
+        self._recent, self._outdated_since_asked = {}, True
+
     def _request_statistics(self) -> None:
         if self._asking and not self._asked:
             prefix = self._asking[0].prefix
             self._asked = [question for question in self._asking if question.prefix == prefix]
             self._asking = [question for question in self._asking if question.prefix != prefix]
+            self._outdated_since_asked = False
             self.host.request_statistics(_ASK, prefix)
+
+    def _keep_for_reads(self, values: Mapping[str, Value]) -> None:
+        """Add a reply to those that get requests may use. A listing ends their use, since it may have shown newer values."""
+        is_for_read = bool(self._asked) and self._asked[0].prefix.endswith(WITH_SIBLINGS)
+        if not is_for_read or self.host.now() >= self._recent_until:
+            self._recent, self._recent_until = {}, self.host.now() + REUSE_SECONDS
+        if is_for_read and not self._outdated_since_asked:
+            self._recent.update(values)
 
     # Requests that read and change keys.
 
@@ -193,6 +210,7 @@ class CmapEngine(Engine):
             status, what = rules.cleared_by_set(request.key)
             if status == Status.OK:
                 self.host.clear_statistics(what)
+                self._forget_statistics()
                 connection.listed = {}
             return status_response(Response.SET, status)
         return self._change(connection, Request.SET, KeyOperation("set", request.key, Value(request.kind, request.value)))
@@ -209,10 +227,15 @@ class CmapEngine(Engine):
 
     def _get(self, connection: CmapConnection, request: messages.GetRequest) -> bytes | None:
         if connection.map is Map.STATS:
-            if request.key in connection.listed and self.host.now() < connection.listed_at + LISTED_SECONDS:
+            now = self.host.now()
+            if request.key in connection.listed and now < connection.listed_at + LISTED_SECONDS:
                 return _get_response(connection.listed[request.key], request.room)
+            if now < self._recent_until and request.key in self._recent:
+                return _get_response(self._recent[request.key], request.room)
             self._ask_statistics(
-                connection, request.key + KEY_ONLY, lambda snapshot: _get_response(snapshot.values.get(request.key), request.room)
+                connection,
+                request.key + WITH_SIBLINGS,
+                lambda snapshot: _get_response(snapshot.values.get(request.key), request.room),
             )
             return None
         return _get_response(self.host.key(request.key), request.room)
@@ -306,9 +329,11 @@ class CmapEngine(Engine):
     def statistics(self, token: Hashable, values: Mapping[str, Value]) -> None:
         """Handle a statistics snapshot that was requested for clients or for trackers."""
         if token != _ASK:
+            self._recent = {}  # A read must not return an older value than a tracker has seen.
             self._poll.statistics(token, values)
             return
         snapshot = Snapshot(values)
+        self._keep_for_reads(values)
         for connection, _prefix, answer in self._asked:
             if not connection.gone:
                 self._answer(connection, answer(snapshot))
@@ -332,7 +357,8 @@ class CmapEngine(Engine):
     # Ring messages and synchronisation.
 
     def configuration_changed(self, transitional: tuple[int, ...], members: tuple[int, ...], ring_id: RingId) -> None:
-        """Start comparing the peers' configuration versions with ours."""
+        """Discard the cached statistics, and start comparing the peers' configuration versions with ours."""
+        self._forget_statistics()
         self._version_check.begin(_number(self.host.key(CONFIG_VERSION)), bool(transitional))
 
     def sync_process(self) -> bool:

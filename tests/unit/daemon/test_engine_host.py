@@ -21,7 +21,7 @@ from corosyncd.engines.engine import MulticastClass
 from corosyncd.icmap.changes import KeyChange
 from corosyncd.icmap.values import NO_VALUE, int32, uint8, uint32, uint64
 from corosyncd.link.messages import (
-    KEY_ONLY,
+    WITH_SIBLINGS,
     AdmissionClosed,
     AdmissionOpened,
     ConfigurationChanged,
@@ -180,7 +180,7 @@ def test_a_request_for_one_key_gets_the_counters_of_one_connection_at_most(execu
         echo(first)
         echo(second)
         one, other = counted_requests("")
-        assert [counted_requests(key + KEY_ONLY) for key in (one, other, "stats.ipcs.global.active")] == [[one], [other], []]
+        assert [counted_requests(key + WITH_SIBLINGS) for key in (one, other, "stats.ipcs.global.active")] == [[one], [other], []]
 
 
 def test_sync_stops_reads_and_multicasts(executive: Executive) -> None:

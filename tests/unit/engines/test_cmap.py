@@ -22,7 +22,7 @@ from corosyncd.engines.cmap.tracking import TRACKERS_OF_ONE_CLIENT, TRACKERS_OF_
 from corosyncd.engines.engine import Client, KeyOperation
 from corosyncd.engines.testing import Node
 from corosyncd.icmap.values import Value, text, uint32, uint64
-from corosyncd.link.messages import KEY_ONLY
+from corosyncd.link.messages import WITH_SIBLINGS
 from corosyncd.totem.events import RingId
 from libcmap.messages import (
     AdjustRequest,
@@ -508,7 +508,7 @@ def test_a_read_asks_only_for_its_key(node, key, monkeypatch):
     reader = Program(node)
     reader.ask(encode(SetCurrentMapRequest(Map.STATS)))
     node.request(reader.client, encode(GetRequest(key, 8)))
-    assert prefixes == [key + KEY_ONLY]
+    assert prefixes == [key + WITH_SIBLINGS]
 
 
 def test_iterations_over_statistics_of_one_user_are_few(node: Node) -> None:
@@ -662,5 +662,31 @@ def test_listing_statistics_takes_one_snapshot_however_long_it_lasts(node, reade
     assert needs_snapshot(reader, GetRequest(key, 8))
 
 
-def test_only_the_executive_keeps_the_values_for_single_reads(reader):
-    assert all(needs_snapshot(reader, GetRequest("stats.test.1", 8)) for _ in range(2))
+def test_a_membership_change_ends_the_reuse_of_a_snapshot(node, reader):
+    assert [needs_snapshot(reader, GetRequest("stats.test.1", 8)) for _ in range(2)] == [True, False]
+    node.engine.configuration_changed((1,), (1,), RingId(1, 8))
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
+
+
+def test_reads_share_a_snapshot_until_it_expires_or_is_cleared(node, reader):
+    assert sum(needs_snapshot(reader, GetRequest(key, 8)) for key in MANY_STATISTICS) == 1
+    node.host.clock += 0.1
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
+    assert reader.status(encode(SetRequest("stats.clear.all", ValueType.UINT32, UINT32_9))) == Status.OK
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))
+
+
+def test_a_read_does_not_displace_the_reply_to_another(node, reader):
+    needs_snapshot(reader, GetRequest("stats.test.1", 8))
+    assert not node.request(reader.client, encode(GetRequest("stats.other.1", 8)))
+    node.engine.statistics(node.host.statistics_requests.pop(), {"stats.other.1": uint64(1)})
+    node.host.take_responses(reader.client)
+    assert not any(needs_snapshot(reader, GetRequest(key, 8)) for key in ("stats.test.2", "stats.other.1"))
+
+
+def test_a_read_is_never_older_than_another_clients_listing(node, reader):
+    needs_snapshot(reader, GetRequest("stats.test.1", 8))
+    lister = Program(node)
+    lister.ask(encode(SetCurrentMapRequest(Map.STATS)))
+    assert needs_snapshot(lister, IterationRequest(""))
+    assert needs_snapshot(reader, GetRequest("stats.test.1", 8))

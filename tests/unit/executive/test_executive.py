@@ -17,7 +17,7 @@ from corosyncd.icmap.rules import writable_by_clients
 from corosyncd.icmap.runtime_keys import RELEASE_KEY
 from corosyncd.icmap.values import Value, text, uint32
 from corosyncd.link.messages import (
-    KEY_ONLY,
+    WITH_SIBLINGS,
     AdmissionClosed,
     AdmissionOpened,
     ChangeKeys,
@@ -554,7 +554,7 @@ def test_a_read_refreshes_only_the_parts_that_it_covers(prefix, parts, engines_a
     assert (tuple(reads), len(node.engines["cpg"].received(RequestStatistics))) == (parts, engines_asked)
 
 
-@pytest.mark.parametrize("order", list(product(("", "stats.srp.count" + KEY_ONLY, "stats.knet."), repeat=3)))
+@pytest.mark.parametrize("order", list(product(("", "stats.srp.count" + WITH_SIBLINGS, "stats.knet."), repeat=3)))
 @pytest.mark.parametrize("pause", [0.0, 0.06, 0.2])
 def test_no_counter_runs_backwards_in_any_order_of_reads_and_listings(order, pause):
     cluster, node = idle_node()

@@ -7,7 +7,7 @@ import pytest
 
 from corosyncd.executive import statistics
 from corosyncd.icmap.values import text, uint64
-from corosyncd.link.messages import KEY_ONLY, ConnectionChanged, RequestStatistics, Statistics
+from corosyncd.link.messages import WITH_SIBLINGS, ConnectionChanged, RequestStatistics, Statistics
 from tests.support.executive_cluster import idle_node
 
 
@@ -31,14 +31,22 @@ OF_RING = {"stats.srp.mcast_tx": uint64(3), "stats.srp.mcast_rx": uint64(4)}
 
 
 @pytest.mark.pure
-@pytest.mark.parametrize("key", [*OF_ENGINE, *OF_RING, CLIENT + "absent", "stats.srp.", "stats.", ""])
-def test_a_request_for_one_key_gets_no_other(key):
-    engine = Mock(requests=1)
-    snapshots = statistics.Snapshots(lambda: [engine], lambda: {"stats.srp.": lambda: OF_RING})
-    snapshots.request(engine, 6, "", 0.0)
-    snapshots.answer(engine, 1, OF_ENGINE, 0.0)
-    snapshots.request(engine, 7, key + KEY_ONLY, 0.0)
-    engine.send.assert_called_with(Statistics(7, {name: value for name, value in (OF_ENGINE | OF_RING).items() if name == key}))
+@pytest.mark.parametrize(
+    ("key", "expected"),
+    [
+        (CLIENT + "flow_control", OF_ENGINE),
+        (CLIENT + "absent", OF_ENGINE),
+        ("stats.srp.mcast_tx", OF_RING),
+        ("stats.", {}),
+        ("", {}),
+    ],
+)
+def test_a_request_for_one_key_gets_only_its_siblings(key, expected):
+    engine = Mock(requests=1, service_id=2)
+    snapshots = statistics.Snapshots(lambda: [engine], lambda: {"stats.srp.": lambda: OF_RING | {"stats.srp.a.b": uint64(5)}})
+    snapshots.request(engine, 7, key + WITH_SIBLINGS, 0.0)
+    snapshots.answer(engine, 1, OF_ENGINE | {"stats.ipcs.service2.9.0x2.sent": uint64(6)}, 0.0)
+    engine.send.assert_called_with(Statistics(7, expected))
 
 
 class Engines:
@@ -67,28 +75,18 @@ REQUESTS, SENT, ACTIVE = CLIENT + "requests", CLIENT + "sent", "stats.ipcs.globa
 
 
 @pytest.mark.pure
-def test_reads_of_one_connection_ask_only_its_engine_and_share_the_reply():
+def test_a_read_of_one_connection_asks_only_its_engine():
     engines = Engines()
-    assert [engines.read(key + KEY_ONLY) for key in (REQUESTS, SENT)] == [{REQUESTS: 1}, {SENT: 1}]
-    assert engines.asked == [(2, REQUESTS + KEY_ONLY)]
-    assert engines.read(ACTIVE + KEY_ONLY) == {ACTIVE: 2}
-    assert engines.asked[1:] == [(2, ACTIVE + KEY_ONLY), (3, ACTIVE + KEY_ONLY)]
-
-
-@pytest.mark.pure
-def test_a_connections_counters_are_asked_for_again_once_they_are_old_or_cleared():
-    engines = Engines()
-    engines.read(SENT + KEY_ONLY)
-    engines.now += 2 * statistics.SNAPSHOT_AGE
-    assert engines.read(SENT + KEY_ONLY) == {SENT: 2}
-    engines.snapshots.forget()
-    assert engines.read(SENT + KEY_ONLY) == {SENT: 3}
+    assert engines.read(REQUESTS + WITH_SIBLINGS) == {REQUESTS: 1, SENT: 1}
+    assert engines.asked == [(2, REQUESTS + WITH_SIBLINGS)]
+    assert engines.read(ACTIVE + WITH_SIBLINGS)[ACTIVE] == 2
+    assert engines.asked[1:] == [(2, ACTIVE + WITH_SIBLINGS), (3, ACTIVE + WITH_SIBLINGS)]
 
 
 @pytest.mark.pure
 @pytest.mark.parametrize("pause", [0.0, 0.04, 0.06, 0.2])
 def test_no_counter_of_a_connection_runs_backwards_in_any_order_of_reads_and_listings(pause):
-    for order in product(("", REQUESTS + KEY_ONLY, SENT + KEY_ONLY, ACTIVE + KEY_ONLY), repeat=3):
+    for order in product(("", REQUESTS + WITH_SIBLINGS, SENT + WITH_SIBLINGS, ACTIVE + WITH_SIBLINGS), repeat=3):
         engines, seen = Engines(), []
         for prefix in order * 2:
             engines.now += pause
@@ -101,10 +99,10 @@ def test_no_counter_of_a_connection_runs_backwards_in_any_order_of_reads_and_lis
 def test_a_listing_does_not_take_the_reply_for_one_key():
     cluster, node = idle_node()
     cmap, cpg = node.engines["cmap"], node.engines["cpg"]
-    node.send(cmap, RequestStatistics(7, SENT + KEY_ONLY))
+    node.send(cmap, RequestStatistics(7, SENT + WITH_SIBLINGS))
     node.send(cmap, RequestStatistics(8))
     cluster.settle()
-    assert cpg.received(RequestStatistics) == [RequestStatistics(1, SENT + KEY_ONLY), RequestStatistics(2)]
+    assert cpg.received(RequestStatistics) == [RequestStatistics(1, SENT + WITH_SIBLINGS), RequestStatistics(2)]
     assert [token for token, _ in cmap.received(Statistics)] == [7, 8]
 
 
