@@ -1,4 +1,4 @@
-"""Times the calls that applications make on a replicated dictionary, beside a three-member etcd, at two sizes.
+"""Times the calls that applications make on a replicated dictionary, beside etcd, at two sizes.
 
 ``python -m bench.application_calls`` needs root, Debian's etcd-server and nghttp2-client, and takes about five minutes.
 Both systems keep their data on the same disk, and are called at the leader. etcd's client is h2load, except for locks and
@@ -12,7 +12,6 @@ import asyncio
 import json
 import logging
 import os
-import statistics
 import time
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Iterator
@@ -26,8 +25,8 @@ from typing import Any, Final, NamedTuple
 
 from bench import command_line, etcd
 from bench.programs import require_programs
-from bench.replication import KEYS, NODES, VALUE, add_lab_options, other_replicas, running_lab
-from corosynclab import Lab
+from bench.replication import KEYS, VALUE, median_interval_ms, other_replicas
+from bench.site import Meter, Result, Site, add_options, median_of, running_sites
 from libcpg.replication import AsyncLock, AsyncReplicatedDictionary, ReplicatedDictionary
 
 _FIRST, _SECOND = (key.encode() for key in KEYS[:2])
@@ -42,7 +41,7 @@ _TRANSFER: Final = b"".join(
 
 
 class Run(NamedTuple):
-    lab: Lab
+    site: Site
     size: int
     seconds: float
     folder: Path
@@ -52,12 +51,13 @@ class Run(NamedTuple):
 def _service(run: Run) -> Iterator[dict[str, Any]]:
     """Run the followers, and yield the arguments with which to open the leader."""
     group = os.urandom(8).hex()
-    with other_replicas(run.lab, group, 1, run.folder), run.lab[1].network():
-        yield {"group": group, "replicas": NODES, "create": True, "state_directory": run.folder, "instance": run.lab[1].instance}
+    with other_replicas(run.site, group, 1, run.folder), run.site.on(1):
+        instance = run.site.lab[1].instance
+        yield {"group": group, "replicas": run.site.nodes, "create": True, "state_directory": run.folder, "instance": instance}
 
 
-def _with_asyncio(measure: Callable[[AsyncReplicatedDictionary, Run], Awaitable[float]], run: Run) -> float:
-    async def main() -> float:
+def _with_asyncio(measure: Callable[[AsyncReplicatedDictionary, Run], Awaitable[Result]], run: Run) -> Result:
+    async def main() -> Result:
         async with AsyncReplicatedDictionary(**options) as shared:
             await shared.update(dict.fromkeys(KEYS, VALUE), 60, lock=False)
             return await measure(shared, run)
@@ -66,7 +66,7 @@ def _with_asyncio(measure: Callable[[AsyncReplicatedDictionary, Run], Awaitable[
         return asyncio.run(main())
 
 
-async def _from_tasks(call: Callable[[], Awaitable[object]], run: Run) -> float:
+async def _from_tasks(call: Callable[[], Awaitable[object]], run: Run) -> Result:
     """Return the calls per second."""
 
     async def repeat() -> None:
@@ -74,39 +74,41 @@ async def _from_tasks(call: Callable[[], Awaitable[object]], run: Run) -> float:
             await call()
             next(calls)
 
-    calls, began = count(), time.perf_counter()
+    meter, calls, began = Meter(run.site), count(), time.perf_counter()
     await asyncio.gather(*(repeat() for _ in range(run.size)))
-    return next(calls) / (time.perf_counter() - began)
+    done = next(calls)
+    return meter.result(done / (time.perf_counter() - began), done)
 
 
-def _from_threads(call: Callable[[], object], run: Run) -> float:
+def _from_threads(call: Callable[[], object], run: Run) -> Result:
     def repeat(_: int) -> None:
         while time.perf_counter() < began + run.seconds:
             call()
             next(calls)
 
-    calls, began = count(), time.perf_counter()
+    meter, calls, began = Meter(run.site), count(), time.perf_counter()
     with ThreadPoolExecutor(run.size) as pool:
         list(pool.map(repeat, range(run.size)))
-    return next(calls) / (time.perf_counter() - began)
+    done = next(calls)
+    return meter.result(done / (time.perf_counter() - began), done)
 
 
-async def _set(shared: AsyncReplicatedDictionary, run: Run) -> float:
+async def _set(shared: AsyncReplicatedDictionary, run: Run) -> Result:
     keys = cycle(KEYS)
     return await _from_tasks(lambda: shared.set(next(keys), VALUE), run)
 
 
-async def _get(shared: AsyncReplicatedDictionary, run: Run) -> float:
+async def _get(shared: AsyncReplicatedDictionary, run: Run) -> Result:
     keys = cycle(KEYS)
     return await _from_tasks(lambda: shared.get(next(keys)), run)
 
 
-async def _transfer(shared: AsyncReplicatedDictionary, run: Run) -> float:
+async def _transfer(shared: AsyncReplicatedDictionary, run: Run) -> Result:
     pairs = cycle([dict.fromkeys(keys, VALUE) for keys in pairwise(KEYS)])
     return await _from_tasks(lambda: shared.update(pair := next(pairs), expected=pair), run)
 
 
-async def _hand_over(shared: AsyncReplicatedDictionary, run: Run) -> float:
+async def _hand_over(shared: AsyncReplicatedDictionary, run: Run) -> Result:
     async def take() -> None:
         async with AsyncLock(shared, "contended"):
             pass
@@ -114,28 +116,25 @@ async def _hand_over(shared: AsyncReplicatedDictionary, run: Run) -> float:
     return await _from_tasks(take, run)
 
 
-async def _watch(shared: AsyncReplicatedDictionary, run: Run) -> float:
+async def _watch(shared: AsyncReplicatedDictionary, run: Run) -> Result:
     """Return the median time in ms from the start of a write until the last watch has it."""
-    watches, times = [await shared.watch(KEYS[0]) for _ in range(run.size)], [time.perf_counter()]
+    watches = [await shared.watch(KEYS[0]) for _ in range(run.size)]
+    meter, times = Meter(run.site), [time.perf_counter()]
     while times[-1] < times[0] + run.seconds:
         await asyncio.gather(shared.set(KEYS[0], VALUE), *(each.next_change() for each in watches))
         times.append(time.perf_counter())
-    return _median_interval_ms(times)
+    return meter.result(median_interval_ms(times), len(times) - 1)
 
 
-def _set_from_threads(run: Run) -> float:
+def _set_from_threads(run: Run) -> Result:
     keys = cycle(KEYS)
     with _service(run) as options, ReplicatedDictionary(**options) as shared:
         shared.wait_ready(60)
         return _from_threads(lambda: shared.set(next(keys), VALUE), run)
 
 
-def _median_interval_ms(times: list[float]) -> float:
-    return 1000 * statistics.median(after - before for before, after in pairwise(times))
-
-
-def _with_etcd(measure: Callable[[str, Run], float], run: Run) -> float:
-    with etcd.cluster(run.lab, run.folder) as (url, _pid):
+def _with_etcd(measure: Callable[[str, Run], Result], run: Run) -> Result:
+    with etcd.cluster(run.site, run.folder) as (url, _pid):
         for key in (_FIRST, _SECOND):
             etcd.post(url, "kv/put", {"key": _text(key), "value": _text(VALUE)})
         return measure(url, run)
@@ -145,11 +144,13 @@ def _text(data: bytes) -> str:
     return b64encode(data).decode()
 
 
-def _etcd_rate(method: str, message: bytes, url: str, run: Run) -> float:
-    return len(etcd.load(url, method, message, run.folder, run.size, run.seconds)) / run.seconds
+def _etcd_rate(method: str, message: bytes, url: str, run: Run) -> Result:
+    meter = Meter(run.site)
+    calls = len(etcd.load(url, method, message, run.folder, run.size, run.seconds))
+    return meter.result(calls / run.seconds, calls)
 
 
-def _etcd_hand_over(url: str, run: Run) -> float:
+def _etcd_hand_over(url: str, run: Run) -> Result:
     def take() -> None:
         lease = leases.pop()
         etcd.post(url, "lock/unlock", {"key": etcd.post(url, "lock/lock", {"name": _text(b"contended"), "lease": lease})["key"]})
@@ -159,24 +160,24 @@ def _etcd_hand_over(url: str, run: Run) -> float:
     return _from_threads(take, run)
 
 
-def _etcd_watch(url: str, run: Run) -> float:
+def _etcd_watch(url: str, run: Run) -> Result:
     with ExitStack() as stack:
         request = {"create_request": {"key": _text(_FIRST)}}
         watches = [stack.enter_context(etcd.stream(url, "watch", request)) for _ in range(run.size)]
         assert all(json.loads(each.readline())["result"]["created"] for each in watches)
-        times = [time.perf_counter()]
+        meter, times = Meter(run.site), [time.perf_counter()]
         while times[-1] < times[0] + run.seconds:
             etcd.post(url, "kv/put", {"key": _text(_FIRST), "value": _text(VALUE)})
             assert all(b'"events"' in each.readline() for each in watches)
             times.append(time.perf_counter())
-    return _median_interval_ms(times)
+        return meter.result(median_interval_ms(times), len(times) - 1)
 
 
 class Row(NamedTuple):
     size: int
     """The usual number of tasks, threads, waiters or watches."""
-    ours: Callable[[Run], float]
-    etcd: Callable[[str, Run], float]
+    ours: Callable[[Run], Result]
+    etcd: Callable[[str, Run], Result]
 
 
 _ETCD_PUT: Final = partial(_etcd_rate, "KV/Put", _PUTS[0])
@@ -195,28 +196,28 @@ ROWS: Final = {
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.application_calls", description=(__doc__ or "").splitlines()[0])
-    add_lab_options(parser)
+    add_options(parser)
     parser.add_argument("--disk", default="/var/tmp", metavar="FOLDER", help="where both systems keep their data (/var/tmp)")
-    parser.add_argument("--seconds", type=command_line.seconds, default=2.0, help="of each load (2)")
-    parser.add_argument("--repeats", type=command_line.count, default=3, help="report the medians of this many runs (3)")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the rows that contain this")
     options = parser.parse_args()
     require_programs(etcd="etcd-server", h2load="nghttp2-client")
     logging.disable(logging.WARNING)
 
-    def measure(system: Callable[[Run], float], size: int) -> float:
+    def measure(system: Callable[[Run], Result], site: Site, size: int) -> Result:
         with TemporaryDirectory(dir=options.disk) as folder:
-            return system(Run(lab, size, options.seconds, Path(folder)))
+            return system(Run(site, size, options.seconds, Path(folder)))
 
-    with running_lab(options) as lab:
-        print("| Call | At once | Ours | etcd | Ours, ten times as many | etcd, ten times as many |\n|---|--:|--:|--:|--:|--:|")
+    with running_sites(options) as (ours, upstream):
+        print("| Call, and its CPU time in ms | At once | On corosyncd | On Corosync | etcd |\n|---|--:|--:|--:|--:|")
         for name, row in ROWS.items():
-            if options.only in name:
-                systems = row.ours, partial(_with_etcd, row.etcd)
-                cells = [(system, size) for size in (row.size, 10 * row.size) for system in systems]
-                rounds = [[measure(*cell) for cell in cells] for _ in range(options.repeats)]
-                medians = map(statistics.median, zip(*rounds, strict=True))
-                print(f"| {name} | {row.size} |", *(f"{each:,.{int(each < 100)}f} |" for each in medians), flush=True)
+            systems = (row.ours, ours), (row.ours, upstream), (partial(_with_etcd, row.etcd), ours)
+            for size in (row.size, 10 * row.size) if options.only in name else ():
+                rounds = [[measure(system, site, size) for system, site in systems] for _ in range(options.repeats)]
+                print(f"| {name} | {size} |", *(_cell(median_of(runs)) for runs in zip(*rounds, strict=True)), flush=True)
+
+
+def _cell(result: Result) -> str:
+    return f"{result.figure:,.{1 if result.figure < 100 else 0}f} ({result.cpu_microseconds / 1000:.2f}) |"
 
 
 if __name__ == "__main__":

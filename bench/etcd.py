@@ -14,7 +14,8 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Any
 
-from corosynclab import Lab, wait_until
+from bench.site import Site
+from corosynclab import wait_until
 from corosynclab.loopback import free_port
 
 _DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
@@ -86,12 +87,12 @@ def load(url: str, method: str, message: bytes, folder: Path, window: int, secon
 
 
 @contextmanager
-def cluster(lab: Lab, folder: Path, *options: str, at_leader: bool = True) -> Iterator[tuple[str, int]]:
+def cluster(site: Site, folder: Path, *options: str, at_leader: bool = True) -> Iterator[tuple[str, int]]:
     """Run a member on every node, and yield the URL and the pid of the leader or of a follower.
 
     In the block, the caller and the threads and programs that it starts are on that member's node, as a replica's caller is.
     """
-    addresses = {node.number: lab.network.addresses(node.number)[0] for node in lab}
+    addresses = {number: site.lab.network.addresses(number)[0] for number in site.nodes}
     first = free_port(["127.0.0.1"])[0]
     clients, peers = (
         {number: f"http://{address}:{port}" for number, address in addresses.items()} for port in (first, first + 1)
@@ -100,16 +101,14 @@ def cluster(lab: Lab, folder: Path, *options: str, at_leader: bool = True) -> It
     with ExitStack() as stack:
         pids = {}
         for number, client in clients.items():
-            member = lab[number].popen(
+            command = (
                 *("etcd", f"--name={number}", f"--data-dir={folder}/{number}", f"--initial-cluster={initial}", *options),
                 *(f"--listen-client-urls={client}", f"--advertise-client-urls={client}"),
                 *(f"--listen-peer-urls={peers[number]}", f"--initial-advertise-peer-urls={peers[number]}"),
             )
-            stack.callback(member.wait)
-            stack.callback(member.kill)
-            pids[number] = member.pid
-        with lab[1].network():
+            pids[number] = stack.enter_context(site.program(number, *command)).pid
+        with site.on(1):
             wait_until(lambda: all(status(url).get("leader") for url in clients.values()), "a leader of etcd")
             chosen = next(number for number, url in clients.items() if leads(url) == at_leader)
-        with lab[chosen].network():
+        with site.on(chosen):
             yield clients[chosen], pids[chosen]

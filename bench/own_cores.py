@@ -1,4 +1,4 @@
-"""The layout that resembles a deployment: two nodes, each with its clients on a core of its own."""
+"""The layout that resembles a deployment: each node runs with its clients on a core of its own."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from corosynclab.waiting import execute
 from devtools.lab.shaping import DELAY_LINE, Cable, compile_program, shape
 
 
-def nodes() -> tuple[int, ...]:
-    """Return the nodes' numbers. Raises MissingRequirement."""
-    if len(os.sched_getaffinity(0)) < 2:
+def nodes(most: int = 2) -> tuple[int, ...]:
+    """Return the numbers of as many nodes as there are cores, up to ``most``. Raises MissingRequirement."""
+    if (cores := len(os.sched_getaffinity(0))) < 2:
         raise MissingRequirement("this needs two cores, one for each node; --rings encrypted runs on one.")
-    return 1, 2
+    return tuple(range(1, min(cores, most) + 1))
 
 
 def core(number: int) -> int:

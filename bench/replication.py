@@ -1,7 +1,7 @@
 """Compares the replicated dictionary with PySyncObj's.
 
 ``python -m bench.replication`` needs root and ``pip install pysyncobj``, and takes about a minute. In both systems a write is
-confirmed once a majority of three processes has it in memory. PySyncObj runs with and without batching, at its leader.
+confirmed once a majority has it in memory. PySyncObj runs with and without batching, at its leader.
 """
 
 from __future__ import annotations
@@ -13,25 +13,23 @@ import statistics
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from importlib.util import find_spec
-from itertools import count, pairwise
+from itertools import count, cycle, pairwise
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any, Final
 
-from bench import command_line, own_cores
-from bench.figures import LAN
-from bench.lab import BenchLab
+from bench import command_line
 from bench.programs import MissingRequirement
-from corosynclab import Lab, wait_until
-from corosynclab.node import PACKAGES
+from bench.site import Meter, Result, Site, add_options, median_of, running_sites
+from corosynclab import wait_until
 from libcpg.replication import ReplicatedDictionary
 from libcpg.replication.state.commands import write_command
 
-NODES: Final = (1, 2, 3)
+LIBRARY: Final = "`libcpg.replication`"
 WINDOW: Final = 64
 VALUE: Final = bytes(64)
 KEYS: Final = [f"key {number}" for number in range(1000)]
@@ -45,58 +43,34 @@ _PORTS: Final = count(20_000)
 
 Write = Callable[[str, Callable[[bool], None]], object]
 """Starts writing a key, and later calls back with whether that was confirmed."""
-Figures = tuple[float, float, float]
-"""Median latency of a single write in ms, writes per second, and CPU time per write across all processes in µs."""
+Figures = tuple[Result, Result]
+"""For single writes, whose figure is the median latency in ms, and for WINDOW in flight, whose figure is the rate."""
 
 
-def add_lab_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--build", type=Path, default=PACKAGES, metavar="FOLDER", help="another build, such as build/compiled")
-    parser.add_argument(
-        "--delay", type=float, default=LAN.delay_ms, metavar="MS", help=f"between two nodes, in each direction ({LAN.delay_ms})"
-    )
-
-
-@contextmanager
-def running_lab(options: argparse.Namespace) -> Iterator[Lab]:
-    """Run three daemons with the default settings, on the build and with the delay that ``options`` select."""
-    command_line.require_lab()
-    command_line.switch_to_build(options.build)
-    with BenchLab(len(NODES), namespaces=True) as lab:
-        if options.delay:
-            own_cores.add_delay(lab, options.delay)
-        lab.start()
-        yield lab
-
-
-def cpu_seconds(pids: list[int]) -> float:
-    fields = [Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in pids]
-    return sum(int(each[11]) + int(each[12]) for each in fields) / os.sysconf("SC_CLK_TCK")
-
-
-def measure(write: Write, pids: list[int], seconds: float) -> Figures:
+def measure(site: Site, write: Write, seconds: float) -> Figures:
     done: SimpleQueue[bool] = SimpleQueue()
-    numbers = count()
+    keys = cycle(KEYS)
 
-    def run(window: int, duration: float) -> list[float]:
-        """Return the times at which writes were confirmed."""
-        times = [time.perf_counter()]
+    def run(window: int, figure: Callable[[list[float]], float]) -> Result:
+        """``figure`` gets the times at which the run began and writes were confirmed."""
+        meter, times = Meter(site), [time.perf_counter()]
         for _ in range(window):
-            write(KEYS[next(numbers) % len(KEYS)], done.put)
+            write(next(keys), done.put)
         while window:
             if not done.get(timeout=60):
                 raise RuntimeError("a write was not confirmed")
             times.append(time.perf_counter())
-            if times[-1] < times[0] + duration:
-                write(KEYS[next(numbers) % len(KEYS)], done.put)
+            if times[-1] < times[0] + seconds:
+                write(next(keys), done.put)
             else:
                 window -= 1
-        return times
+        return meter.result(figure(times), len(times) - 1)
 
-    latency = statistics.median(after - before for before, after in pairwise(run(1, seconds / 3)))
-    used = cpu_seconds(pids)
-    times = run(WINDOW, seconds)
-    writes = len(times) - 1
-    return 1000 * latency, writes / (times[-1] - times[0]), 1e6 * (cpu_seconds(pids) - used) / writes
+    return run(1, median_interval_ms), run(WINDOW, lambda times: (len(times) - 1) / (times[-1] - times[0]))
+
+
+def median_interval_ms(times: list[float]) -> float:
+    return 1000 * statistics.median(after - before for before, after in pairwise(times))
 
 
 def read_line(process: subprocess.Popen[str]) -> str:
@@ -104,27 +78,28 @@ def read_line(process: subprocess.Popen[str]) -> str:
     return str(process.stdout.readline().strip())
 
 
+def replica_command(site: Site, group: str, folder: Path | None = None) -> list[str]:
+    """Return the command of a replica that prints its number of keys once it has caught up."""
+    return [*MODULE, *([f"--directory={folder}"] if folder else []), "--replica", group, *map(str, site.nodes)]
+
+
 @contextmanager
-def other_replicas(lab: Lab, group: str, node: int, folder: Path | None) -> Iterator[dict[int, subprocess.Popen[str]]]:
+def other_replicas(site: Site, group: str, node: int, folder: Path | None) -> Iterator[dict[int, subprocess.Popen[str]]]:
     """Run the replicas of all nodes but one in other processes."""
-    extra = [f"--directory={folder}"] if folder else []
     with ExitStack() as stack:
-        others = {number: lab[number].popen(*MODULE, "--replica", group, *extra) for number in NODES if number != node}
-        for process in others.values():
-            stack.callback(process.wait)
-            stack.callback(process.kill)
-        yield others
+        command = replica_command(site, group, folder)
+        yield {number: stack.enter_context(site.program(number, *command)) for number in site.nodes if number != node}
 
 
 @contextmanager
 def dictionary(
-    lab: Lab, group: str, node: int, folder: Path | None = None
+    site: Site, group: str, node: int, folder: Path | None = None
 ) -> Iterator[tuple[ReplicatedDictionary, dict[int, subprocess.Popen[str]]]]:
-    """Run one replica here and two in other processes. Node 1 normally leads."""
+    """Run one replica here and the others in other processes. Node 1 normally leads."""
     with (
-        other_replicas(lab, group, node, folder) as others,
-        lab[node].network(),
-        lab[node].connect(ReplicatedDictionary, group, NODES, create=True, state_directory=folder) as replica,
+        other_replicas(site, group, node, folder) as others,
+        site.on(node),
+        site.lab[node].connect(ReplicatedDictionary, group, site.nodes, create=True, state_directory=folder) as replica,
     ):
         replica.wait_ready(60)
         for process in others.values():
@@ -132,20 +107,40 @@ def dictionary(
         yield replica, others
 
 
-def measure_dictionary(lab: Lab, node: int, seconds: float, folder: Path | None = None) -> tuple[float, ...]:
+def measure_dictionary(site: Site, node: int, seconds: float, folder: Path | None = None) -> Figures:
     def write(key: str, done: Callable[[bool], None]) -> None:
         replica.submit_with_callback(write_command(key, VALUE), lambda outcome: done(isinstance(outcome, bytes)))
 
     for _ in range(5):  # A second election can go to a replica whose disk is ahead.
-        with dictionary(lab, os.urandom(8).hex(), node, folder) as (replica, others):
+        with dictionary(site, os.urandom(8).hex(), node, folder) as (replica, _others):
             if replica.status.leader == 1:
-                daemons = [pid for each in lab for pid in each.processes()]
-                return measure(write, [os.getpid(), *(process.pid for process in others.values()), *daemons], seconds)
+                return measure(site, write, seconds)
     raise RuntimeError("node 1 did not become the leader")
 
 
-def run_replica(group: str, directory: str | None) -> None:
-    with ReplicatedDictionary(group, NODES, state_directory=directory) as replica:
+def library_rows(ours: Site, upstream: Site) -> dict[str, Callable[..., Figures]]:
+    """Return the measurements of ``libcpg.replication`` by their labels. They take the last arguments of measure_dictionary."""
+    return {
+        f"{LIBRARY}, at the leader": partial(measure_dictionary, ours, 1),
+        f"{LIBRARY}, at a follower": partial(measure_dictionary, ours, 2),
+        f"{LIBRARY} on Corosync, at the leader": partial(measure_dictionary, upstream, 1),
+    }
+
+
+def compare(systems: Mapping[str, Callable[[], Figures]], repeats: int) -> None:
+    """Measure the systems alternately, and print a table."""
+    rounds = [[system() for system in systems.values()] for _ in range(repeats)]
+    print(f"| System | One write, ms | Its CPU time, ms | Rotations | Writes/s, {WINDOW} in flight | CPU time of each, µs |")
+    print("|---|--:|--:|--:|--:|--:|")
+    for name, samples in zip(systems, zip(*rounds, strict=True), strict=True):
+        one, many = map(median_of, zip(*samples, strict=True))
+        rotations = f"{one.rotations:.0f}" if name.startswith(LIBRARY) else ""
+        single = f"{one.figure:.2f} | {one.cpu_microseconds / 1000:.2f} | {rotations}"
+        print(f"| {name} | {single} | {many.figure:,.0f} | {many.cpu_microseconds:.0f} |")
+
+
+def run_replica(directory: str | None, group: str, *nodes: str) -> None:
+    with ReplicatedDictionary(group, list(map(int, nodes)), state_directory=directory) as replica:
         size = replica.read(lambda state: len(state.data), timeout=120)
         print(size, flush=True)
         sys.stdin.read()
@@ -160,18 +155,14 @@ def start_pysyncobj(addresses: list[str], **settings: Any) -> tuple[Any, Any]:
     return pysyncobj.SyncObj(addresses[0], addresses[1:], configuration, consumers=[data]), data
 
 
-def measure_pysyncobj(lab: Lab, variant: str, seconds: float) -> Figures:
+def measure_pysyncobj(site: Site, variant: str, seconds: float) -> Figures:
     port = next(_PORTS)
-    addresses = [f"{lab.network.addresses(number)[0]}:{port}" for number in NODES]
+    addresses = [f"{site.lab.network.addresses(number)[0]}:{port}" for number in site.nodes]
     with ExitStack() as stack:
-        followers = []
-        for position in (1, 2):
-            follower = lab[NODES[position]].popen(*MODULE, "--follower", variant, *addresses[position:], *addresses[:position])
-            stack.callback(follower.wait)
-            stack.callback(follower.kill)
-            read_line(follower)
-            followers.append(follower)
-        stack.enter_context(lab[NODES[0]].network())
+        for position, number in enumerate(site.nodes[1:], 1):
+            command = *MODULE, "--follower", variant, *addresses[position:], *addresses[:position]
+            read_line(stack.enter_context(site.program(number, *command)))
+        stack.enter_context(site.on(1))
         node, data = start_pysyncobj(addresses, **PYSYNCOBJ[variant])
         stack.callback(node.destroy_synchronous)
         wait_until(lambda: node.isReady() and node._isLeader(), "a leader of PySyncObj")
@@ -179,7 +170,7 @@ def measure_pysyncobj(lab: Lab, variant: str, seconds: float) -> Figures:
         def write(key: str, done: Callable[[bool], None]) -> None:
             data.set(key, VALUE, callback=lambda _, error: done(error == 0))
 
-        return measure(write, [os.getpid(), *(process.pid for process in followers)], seconds)
+        return measure(site, write, seconds)
 
 
 def run_follower(variant: str, *addresses: str) -> None:
@@ -190,37 +181,26 @@ def run_follower(variant: str, *addresses: str) -> None:
     node.destroy()
 
 
-def compare(options: argparse.Namespace) -> None:
-    with running_lab(options) as lab:
-        systems = {
-            "libcpg.replication, at the leader": partial(measure_dictionary, lab, 1),
-            "libcpg.replication, at a follower": partial(measure_dictionary, lab, 2),
-        } | {f"PySyncObj, {variant}": partial(measure_pysyncobj, lab, variant) for variant in PYSYNCOBJ}
-        rounds = [[system(options.seconds) for system in systems.values()] for _ in range(options.repeats)]
-        print(f"| | one write, median | writes/s, {WINDOW} in flight | CPU time per write |\n|---|--:|--:|--:|")
-        for name, samples in zip(systems, zip(*rounds, strict=True), strict=True):
-            latency, rate, cpu = map(statistics.median, zip(*samples, strict=True))
-            print(f"| {name} | {latency:.2f} ms | {rate:,.0f} | {cpu:.0f} µs |", flush=True)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench.replication", description=(__doc__ or "").splitlines()[0])
-    add_lab_options(parser)
-    parser.add_argument("--seconds", type=float, default=2.0, help="of each load (2)")
-    parser.add_argument("--repeats", type=int, default=3, help="report the medians of this many runs (3)")
-    parser.add_argument("--replica", help=argparse.SUPPRESS)
+    add_options(parser)
+    parser.add_argument("--replica", nargs="+", help=argparse.SUPPRESS)
     parser.add_argument("--directory", help=argparse.SUPPRESS)
-    parser.add_argument("--follower", nargs=1 + len(NODES), help=argparse.SUPPRESS)
+    parser.add_argument("--follower", nargs="+", help=argparse.SUPPRESS)
     options = parser.parse_args()
     logging.disable()  # Without batching, PySyncObj logs each truncation of its log.
     if options.replica:
-        run_replica(options.replica, options.directory)
+        run_replica(options.directory, *options.replica)
     elif options.follower:
         run_follower(*options.follower)
     elif find_spec("pysyncobj") is None:
         raise MissingRequirement("this needs the Python package pysyncobj.")
     else:
-        compare(options)
+        with running_sites(options) as (ours, upstream):
+            systems = library_rows(ours, upstream) | {
+                f"PySyncObj, {it}": partial(measure_pysyncobj, ours, it) for it in PYSYNCOBJ
+            }
+            compare({name: partial(system, options.seconds) for name, system in systems.items()}, options.repeats)
 
 
 if __name__ == "__main__":

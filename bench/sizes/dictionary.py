@@ -21,7 +21,8 @@ from typing import Final
 from bench import etcd
 from bench.lab import BenchLab
 from bench.programs import BenchError
-from bench.replication import MODULE, NODES, WINDOW, dictionary, read_line
+from bench.replication import WINDOW, dictionary, read_line, replica_command
+from bench.site import Site
 from bench.sizes.table import medians, print_head, print_row
 from bench.usage import exact_processor_time, peak_mebibytes
 from corosynclab import wait_until
@@ -183,7 +184,7 @@ def measure(packages: Path, folder: Path, repeats: int) -> None:
     def rejoin() -> None:
         others[3].kill()
         others[3].wait()
-        others[3] = lab[3].popen(*MODULE, "--replica", group)
+        others[3] = lab[3].popen(*replica_command(site, group))
         if int((line := read_line(others[3])).split()[-1]) < stored:
             raise BenchError(f"a restarted replica lacks keys: {line}")
 
@@ -193,12 +194,13 @@ def measure(packages: Path, folder: Path, repeats: int) -> None:
             print_row(label, sizes, unit, [each[i] for i in range(row, len(figures[0]), len(labels)) for each in figures])
 
     with ExitStack() as stack:
-        lab = stack.enter_context(BenchLab(len(NODES), packages=packages, totem={"transport": "udpu"}))
+        lab = stack.enter_context(BenchLab(3, packages=packages, totem={"transport": "udpu"}))
         lab.start()
-        replica, others = stack.enter_context(dictionary(lab, group, 1))
+        site = Site(lab, pinned=False)
+        replica, others = stack.enter_context(dictionary(site, group, 1))
         if not replica.status.is_leader:
             raise BenchError("node 1 did not become the leader")
-        url, pid = stack.enter_context(etcd.cluster(lab, folder, f"--max-txn-ops={BURST}"))
+        url, pid = stack.enter_context(etcd.cluster(site, folder, f"--max-txn-ops={BURST}"))
         ours, peer = systems = Ours(replica), Etcd(url, pid, folder)
         print_head("etcd")
         reads, writes, large = [], [], []
