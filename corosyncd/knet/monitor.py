@@ -38,7 +38,7 @@ from corosyncd.knet.packets import (
     PacketType,
     read_common,
 )
-from corosyncd.knet.path_mtu import PRECISE, PathMtu
+from corosyncd.knet.path_mtu import PRECISION_BYTES, PathMtu
 from corosyncd.knet.survey import Survey
 from corosyncd.log.api import make_logger
 from corosyncd.log.event import LogEvent
@@ -406,7 +406,7 @@ class LinkMonitor:
 
     def _log_mtu(self, link: Link) -> None:
         # Allow a margin, since both the MTU search and the cipher's block size round the result down.
-        narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISE
+        narrow = link.path.mtu < ETHERNET_MTU - 2 * PRECISION_BYTES
         name, mtu = self._name(link), link.path.mtu
         if narrow:
             self._logger.notice("link_mtu_low", node=link.host, name=name, link=link.number, address=link.address, mtu=mtu)

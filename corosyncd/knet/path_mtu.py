@@ -18,7 +18,7 @@ PROBE_TIMEOUT: Final = 0.5
 """Minimum seconds to wait for a probe's reply."""
 VERIFY_TIMEOUT: Final = 0.1
 """Minimum seconds to wait for the reply to a probe started by ``verify``."""
-PRECISE: Final = 16
+PRECISION_BYTES: Final = 16
 """The search ends when its upper and lower bounds are within this many bytes."""
 
 
@@ -50,9 +50,9 @@ class PathMtu:
         self._verify_timeout = 0.0
         self.usable = True
         """Whether the path carries packets at all. False while even probes close to the smallest MTU are lost."""
-        self.mtu = self._arrived = SMALLEST_PATH + self._headers
+        self.mtu = self._largest_confirmed = SMALLEST_PATH + self._headers
         """The effective MTU, and the largest confirmed size."""
-        self._lost = LARGEST_PACKET + 1
+        self._smallest_lost = LARGEST_PACKET + 1
         self._try(LARGEST_PACKET)
         self.due = now
         """When ``probe`` is next due."""
@@ -72,7 +72,7 @@ class PathMtu:
         if not self._fixed and not self._verify_timeout and self.mtu > SMALLEST_PATH + self._headers:
             self._verify_timeout, self._verified_at = VERIFY_TIMEOUT + 4 * round_trip, now
             if self._found == self.mtu:
-                self._lost = self.mtu + 1
+                self._smallest_lost = self.mtu + 1
             self._try(self.mtu)
             self.due = now
 
@@ -96,9 +96,9 @@ class PathMtu:
             if self._verify_timeout:
                 self.restart(self._overhead, now)
                 return self.probe(now, timeout)
-            self.usable = self._size > SMALLEST_PATH + self._headers + PRECISE or self.mtu > self._size
+            self.usable = self._size > SMALLEST_PATH + self._headers + PRECISION_BYTES or self.mtu > self._size
             self._too_large(self._size)
-            self._try((self._arrived + self._lost) // 2)
+            self._try((self._largest_confirmed + self._smallest_lost) // 2)
         self._tries += 1
         self._probed_at = now
         timeout = max(timeout, PROBE_TIMEOUT)
@@ -111,16 +111,16 @@ class PathMtu:
             return False  # A late reply to an earlier probe.
         self.usable = True
         self._verify_timeout = 0.0
-        self.mtu = self._arrived = size
-        if self._lost - size <= PRECISE:
+        self.mtu = self._largest_confirmed = size
+        if self._smallest_lost - size <= PRECISION_BYTES:
             # Done. The MTU may change in either direction, so the next search has no upper bound. It starts just above this
             # size, because encrypting 64 KiB for each link only to have it refused is a large part of an idle node's work.
-            self._lost = LARGEST_PACKET + 1
-            self._try(min(size + PRECISE, LARGEST_PACKET))
+            self._smallest_lost = LARGEST_PACKET + 1
+            self._try(min(size + PRECISION_BYTES, LARGEST_PACKET))
             self.due = now + self._interval
             changed, self._found = size != self._found, size
             return changed
-        self._try((size + self._lost) // 2)
+        self._try((size + self._smallest_lost) // 2)
         self.due = now
         return False
 
@@ -131,17 +131,17 @@ class PathMtu:
             self.mtu = min(self.mtu, max(largest, SMALLEST_PATH + self._headers))
             return
         self._too_large(largest + 1 if largest else self._size)
-        self._try(largest or (self._arrived + self._lost) // 2)
+        self._try(largest or (self._largest_confirmed + self._smallest_lost) // 2)
         self.due = now
 
     def _too_large(self, size: int) -> None:
         smallest = SMALLEST_PATH + self._headers
-        self._lost = max(size, smallest + 1)
-        if self._arrived >= self._lost:  # This size used to work, so the path MTU has shrunk.
-            self.mtu = self._arrived = smallest
+        self._smallest_lost = max(size, smallest + 1)
+        if self._largest_confirmed >= self._smallest_lost:  # This size used to work, so the path MTU has shrunk.
+            self.mtu = self._largest_confirmed = smallest
 
     def _try(self, size: int) -> None:
         """Select the next probe size, rounded down to the cipher's block size."""
-        plain = self._overhead.largest_payload(max(size, self._arrived) - self._headers) + HEADER_SIZE
+        plain = self._overhead.largest_payload(max(size, self._largest_confirmed) - self._headers) + HEADER_SIZE
         self._size = self._overhead.datagram(plain) + self._headers
         self._tries = 0
