@@ -7,7 +7,6 @@ import inspect
 import queue
 import sys
 import threading
-import time
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import suppress
 from typing import Any, TypeVar, cast
@@ -24,7 +23,7 @@ from libcpg.replication.state.commands import encode_key
 from libcpg.replication.state.dictionary import DictionaryState
 from libcpg.replication.state.lock_table import DEFAULT_LEASE
 from libcpg.replication.status import State
-from libcpg.replication.timeouts import deadline_for
+from libcpg.replication.timeouts import check_timeout
 from libcpg.replication.upkeep.lock_requests import LockRequests, Request
 from libcpg.replication.values import Holder
 
@@ -218,7 +217,7 @@ class Lock(_Lock):
 
     def _acquire(self, timeout: float | None, wait: bool) -> int | None:
         self._dictionary._check_may_wait()
-        deadline_for(timeout, time.monotonic())
+        check_timeout(timeout)
         request, token = self._begin(waits=wait and timeout != 0), None
         try:
             for condition, limit in self._phases(request, timeout, wait):
@@ -299,7 +298,7 @@ class AsyncLock(_Lock):
         self._exit()
 
     async def _acquire(self, call: AcquireCall, timeout: float | None, wait: bool) -> int | None:
-        deadline_for(timeout, time.monotonic())
+        check_timeout(timeout)
         request, token = self._begin(waits=wait and timeout != 0), None
         try:
             for condition, limit in self._phases(request, timeout, wait):

@@ -6,10 +6,15 @@ import threading
 from coroipc.errors import InvalidParameter
 
 
-def deadline_for(timeout: float | None, now: float) -> float:
-    """Convert a timeout to a deadline. Raises InvalidParameter."""
+def check_timeout(timeout: float | None) -> None:
+    """Raise InvalidParameter if a timeout is negative or NaN."""
     if timeout is not None and not timeout >= 0:
         raise InvalidParameter(f"timeout: expected seconds or None, got {timeout}")
+
+
+def deadline_for(timeout: float | None, now: float) -> float:
+    """Convert a timeout to a deadline. Raises InvalidParameter."""
+    check_timeout(timeout)
     return math.inf if timeout is None else now + timeout
 
 
