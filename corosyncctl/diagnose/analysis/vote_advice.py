@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from shlex import quote
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
+from corosyncctl.cluster.prediction import Partition
 from corosyncctl.cluster.snapshot import VOTING, ObservedNode, Snapshot, Votes
 from corosyncctl.diagnose.model.remedy import Command, Promise, Remedy, Step
 from corosyncctl.tool import counted, listed
-
-if TYPE_CHECKING:
-    from corosyncctl.cluster.prediction import Partition
 
 DO_NOT: Final = "do not lower the expected votes (risk of split brain)."
 
@@ -52,15 +50,9 @@ def quorum_advice(snapshot: Snapshot, running: Sequence[ObservedNode] | None = (
     return Advice("\n  ".join(lines), Remedy(steps, Promise.QUORATE, (snapshot.node,), condition))
 
 
-def _model(snapshot: Snapshot) -> Partition:
-    from corosyncctl.cluster.prediction import Partition  # Imported lazily, to keep the status of a healthy cluster fast.
-
-    return Partition.of(snapshot, {})
-
-
 def _commands_for_quorum(snapshot: Snapshot, votes: Votes) -> list[str]:
     """Return the fewest commands that give these members quorum; none if no commands do."""
-    model = _model(snapshot)
+    model = Partition.of(snapshot, {})
     if model.expecting(votes.total).quorate:
         return [f"corosyncctl quorum expect {votes.total}"]
     if model.lacks_device_vote and model.with_device_removed().expecting(votes.total).quorate:
@@ -85,7 +77,7 @@ def to_lower_expected_votes(snapshot: Snapshot, possible: int) -> Advice:
     assert snapshot.votes is not None
     if snapshot.missing:
         return Advice("Bring all nodes back, then correct the expected votes.")
-    if _model(snapshot).expecting(possible).votes.us.expected_votes != possible:
+    if Partition.of(snapshot, {}).expecting(possible).votes.us.expected_votes != possible:
         return Advice(f"They cannot be lowered while the daemons run: {why_expected_votes_stay(snapshot.votes)}.")
     command, condition = f"corosyncctl quorum expect {possible}", "no node is missing from this node's nodelist"
     remedy = Remedy((Step((snapshot.node,), command),), Promise.EXPECTED_VOTES, (snapshot.node,), condition)
