@@ -114,7 +114,7 @@ def predict(loaded: LoadedConfiguration, *, try_ports: bool = True, count_votes:
     wanted = dict(loaded.keys)
     with Cmap() as cmap, Cfg() as cfg:
         current = {
-            key: Value(value.kind, pack_value(value.value, value.kind) + b"\0" * (value.kind == ValueType.STRING))
+            key: Value(value.kind, pack_value(value.value, value.kind) + (b"\0" if value.kind == ValueType.STRING else b""))
             for key, value in compared_keys(cmap.items, wanted).items()
             if key != SECRET
         }

@@ -81,7 +81,11 @@ class Unconfigured(NamedTuple):
     def advice(self, name: str, addresses: Sequence[str]) -> str:
         """Return the steps that make the host a node again, one on each line."""
         node = quote(f"{name}={','.join(addresses) or 'ADDRESS'}")
-        steps = [f"On {name}, install corosyncd, or the portable corosyncctl beside Corosync."] * (not self.has_tool)
-        steps += [f"On {name}, run: systemctl stop pacemaker corosync"] * self.may_run
+        steps = []
+        if not self.has_tool:
+            steps.append(f"On {name}, install corosyncd, or the portable corosyncctl beside Corosync.")
+        if self.may_run:
+            steps.append(f"On {name}, run: systemctl stop pacemaker corosync")
         where = "Then run here" if steps else "Run here"
-        return "\n".join([*steps, f"{where}: corosyncctl node add {node}{' --force' * self.needs_force}"])
+        force = " --force" if self.needs_force else ""
+        return "\n".join([*steps, f"{where}: corosyncctl node add {node}{force}"])

@@ -208,5 +208,6 @@ def account(files: LogFiles) -> str:
     for each in files.used:
         hosts = f" of {listed(each.hosts)}" if each.hosts else ""
         lines.append(f"  {each.name}: {counted(each.lines, 'line') + hosts if each.lines else 'node names'}")
-    lines += [f"  ({counted(files.irrelevant, 'other file')} had no relevant lines)"] * bool(files.irrelevant)
+    if files.irrelevant:
+        lines.append(f"  ({counted(files.irrelevant, 'other file')} had no relevant lines)")
     return "\n".join(map(printable, lines + files.notes))

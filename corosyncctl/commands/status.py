@@ -87,7 +87,7 @@ def _rows(snapshot: Snapshot) -> list[Row]:
 
 
 def _node_row(snapshot: Snapshot, node: ObservedNode, numbers: Sequence[int]) -> Row:
-    name = node.name + " (here)" * (node.id == snapshot.node) + " (quarantined)" * node.held
+    name = node.name + (" (here)" if node.id == snapshot.node else "") + (" (quarantined)" if node.held else "")
     votes = str(node.votes) if node.member and node.votes is not None else "-"
     links = {link.number: _link(snapshot, node, link) for link in node.links}
     return f"{'●' if node.member else '○'} {name}", votes, *(links.get(number, "") for number in numbers)

@@ -186,7 +186,7 @@ def _cluster(config: str) -> Screen:
         )
         result.add_row(text(row["name"]), text(row["version"] or "-"), *ring, agreement)
     notes = [text(f"{host.name}: {note}", "yellow") for host, state in states.items() if (note := _note(state))]
-    alarms = "SPLIT BRAIN · " * bool(split) + alarm(observed.workload)
+    alarms = ("SPLIT BRAIN · " if split else "") + alarm(observed.workload)
     head = f"{own.cluster} · {alarms}{verdict(own)}" if own else "the local daemon is not responding"
     links = _links(state.snapshot for state in known.values() if state.snapshot)
     content = Group(text(head, "bold"), *map(text, placement), text(""), result, *notes, text(""), links, *_lines(found))

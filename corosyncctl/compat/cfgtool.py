@@ -130,7 +130,9 @@ def _show_nodes(cfg: Cfg, nodes: list[int], kinds: list[str], arrow: str) -> Non
         print(" ".join(words) + ("   onwire (min/max/cur): {}, {}, {}".format(*versions) if any(versions) else ""))
         for number, link in enumerate(status.links):
             if link.enabled:
-                state = "enabled" + " connected" * link.connected + " dynconnected" * link.dynamically_connected
+                state = "enabled connected" if link.connected else "enabled"
+                if link.dynamically_connected:
+                    state += " dynconnected"
                 path = f"{link.source}{arrow}{link.destination}"
                 print(f"   LINK: {number} {kinds[number]} ({path}) {state} mtu: {link.mtu}")
         print()

@@ -42,7 +42,7 @@ def end_state(keys: Keys, node: int) -> str:
     electorate = vote_change.at_start(keys, node)
     if electorate is None:
         return ""
-    device = f" and a quorum device with {counted(electorate.device_votes, 'vote')}" * bool(electorate.device_votes)
+    device = f" and a quorum device with {counted(electorate.device_votes, 'vote')}" if electorate.device_votes else ""
     expected = max(electorate.expected_votes, sum(electorate.votes.values()) + electorate.device_votes)
     needed = 1 if electorate.rules.two_node and expected <= 2 else expected // 2 + 1
     return f"{counted(len(electorate.votes), 'node')}{device}; {needed} of {counted(expected, 'vote')} needed"

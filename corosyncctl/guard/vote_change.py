@@ -282,7 +282,7 @@ class _Guard:
                 advice = "lower expected_votes"
                 if stuck.rules.expected_votes_tracking:
                     advice = "with expected_votes_tracking or allow_downscale, a reload does not lower the expected votes"
-                waits = ", which wait_for_all or two_node waits for" * stuck.rules.wait_for_all
+                waits = ", which wait_for_all or two_node waits for" if stuck.rules.wait_for_all else ""
                 raise Failed(
                     f"after a restart or a loss of quorum the cluster could never become quorate: it has {present} in all, but "
                     f"expects {stuck.expected_votes}{waits}; {advice}"

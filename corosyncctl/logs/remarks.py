@@ -99,7 +99,7 @@ _ALSO_OF_THE_CLUSTER: Final = ("corosync", "cib", "attrd", "crm", "stonith", "fe
 _LEAD: Final = r"[ \t]*+(?:[^ \t=\n]++[ \t]++){0,9}?"
 """What may precede a pattern: a level, a function, a device or the kernel's own timestamp, but no firewall's NAME=value."""
 _ANY: Final = {
-    program: _LEAD * (not program.startswith("systemd"))
+    program: ("" if program.startswith("systemd") else _LEAD)
     + re.sub(r"\(\?P<\w+>", "(?:", f"(?:{'|'.join(pattern for _, pattern in texts)})")
     for program, texts in _TEXTS.items()
 }

@@ -90,8 +90,10 @@ def hold_down(measured: HostMeasurements) -> Result:
     if not hold or all(flag == "no" for flag in flags):
         return Result(Severity.PASS, "a repaired node returns immediately")
     text = f"totem.quarantine_hold can keep a repaired node out for {hold / 1000:g} s"
-    proxmox = measured.fencing_watchdog or "pmxcfs" in measured.needing_corosync_conf  # HA can be enabled at any time.
-    if fencing := listed([*measured.relying_on_fencing, *["Proxmox HA"] * proxmox], 4):
+    fencers = list(measured.relying_on_fencing)
+    if measured.fencing_watchdog or "pmxcfs" in measured.needing_corosync_conf:  # HA can be enabled at any time.
+        fencers.append("Proxmox HA")
+    if fencing := listed(fencers, 4):
         advice = "Remove totem.quarantine_hold on every node, then reload."
         return Result(Severity.WARN, f"{text}, during which {fencing} may fence it", advice)
     return Result(Severity.PASS, f"{text}; no fencing software is installed")

@@ -52,7 +52,8 @@ def version(measured: HostMeasurements) -> Result:
         )
     if measured.installed is None:
         return Result(Severity.SKIP, printable(f"{running} is running, but the installed daemon does not report its version"))
-    return Result(Severity.PASS, printable(f"{running} is running" + "; its libraries were not inspected" * (replaced is None)))
+    caveat = "; its libraries were not inspected" if replaced is None else ""
+    return Result(Severity.PASS, printable(f"{running} is running{caveat}"))
 
 
 def fips(measured: HostMeasurements) -> Result:
@@ -96,7 +97,9 @@ def selinux(measured: HostMeasurements) -> Result:
     if set(context.split(":")).intersection(CLUSTER_DOMAINS):
         return Result(Severity.PASS, f"the daemon runs as {context}")
     text = f"the daemon runs as {context}, not in the domain {CLUSTER_DOMAINS[0]}"
-    return Result(Severity.WARN, text + "; SELinux is permissive for now" * (not measured.selinux_enforces), advice)
+    if not measured.selinux_enforces:
+        text += "; SELinux is permissive for now"
+    return Result(Severity.WARN, text, advice)
 
 
 def _removal(blocker: UnitSetting) -> str:

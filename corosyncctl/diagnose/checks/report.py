@@ -64,7 +64,9 @@ def report(found: Collection[tuple[str, Result]]) -> str:
     counts = Counter(finding.severity for _, finding in found)
     troubles = {"problem": counts[Severity.FAIL], "warning": counts[Severity.WARN]}
     words = [counted(number, word) for word, number in troubles.items() if number] or ["no problems"]
-    words += [f"{counts[Severity.PASS]} passed"] + [f"{counts[Severity.SKIP]} unknown"] * bool(counts[Severity.SKIP])
+    words.append(f"{counts[Severity.PASS]} passed")
+    if counts[Severity.SKIP]:
+        words.append(f"{counts[Severity.SKIP]} unknown")
     return "\n".join([*map(printable, lines), ", ".join(words)])
 
 

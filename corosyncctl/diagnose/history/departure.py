@@ -429,7 +429,7 @@ def _resets_host(each: Event) -> bool:
 def _by_witnesses(incidents: Incidents, separation: _Separation, node: int) -> Explanation:
     """Explain a departure from the other nodes' records alone."""
     is_back = node in members_changed(separation.ring)[0]  # Whatever follows that ring concerns its next departure.
-    over = separation.ring.time + MARGIN * (not is_back)
+    over = separation.ring.time if is_back else separation.ring.time + MARGIN
     # On a busy host, a daemon takes seconds to obey a request to exit. One from before the previous ring has had its effect.
     begun = separation.since - MARGIN
     rings = incidents.named(separation.ring.name, begun - _SOON, separation.ring.time)
