@@ -100,6 +100,19 @@ def signs_of_life(observed: Observations, node: ObservedNode) -> bool:
     return node.reachable or any(link.handshake in RECEIVING for link in node.links) or bool(warnings)
 
 
+def may_have_quorum(observed: Observations, node: ObservedNode, absence: Explanation | None, *, waits_for_all: bool) -> bool:
+    """Return whether a missing node that was not asked may run a ring of its own, and take its votes to it.
+
+    That is ruled out by a recorded exit, unless the daemon has started again. Under wait_for_all, it then has to join first.
+    """
+    if absence is None:
+        return True
+    if absence.cause is Cause.JOINING and waits_for_all:
+        past = _recorded(observed, node.id)
+        return past.back is not None or _unless_outdated(observed, past).last.cause not in EXITS
+    return absence.last.cause not in EXITS or (signs_of_life(observed, node) and not _has_just_left(observed, absence))
+
+
 def _warnings(observed: Observations, node: ObservedNode, *names: str) -> Evidence:
     """Return the latest of each named warning that this node and the missing node are still logging about each other."""
     found: list[tuple[int, Event]] = []
@@ -312,10 +325,8 @@ def _pair(observed: Observations, node: ObservedNode, past: Explanation) -> Expl
 
 def _links_up(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:
     """Explain a missing node that has a connected link, or whose packets still arrive."""
-    assert observed.snapshot is not None
-    left = past.at or observed.last_seen.get(node.id)  # The record is written with a delay, and Corosync has none.
-    if node.reachable and left and abs(observed.now - left).total_seconds() < observed.snapshot.token_timeout_seconds:
-        return _with_last_seen(observed, past)  # A link stays up for a moment after its node has gone.
+    if node.reachable and _has_just_left(observed, past):
+        return _with_last_seen(observed, past)
     states = {link.handshake for link in node.links}
     if Handshake.ESTABLISHED not in states and not states.isdisjoint(IN_PROGRESS):
         answers = not states.isdisjoint((Handshake.ANSWERED, Handshake.NEW))
@@ -328,6 +339,13 @@ def _links_up(observed: Observations, node: ObservedNode, past: Explanation) -> 
     if Handshake.UNANSWERED in states:
         return _found(node, Cause.FIREWALL, False, detail="its packets arrive here, but ours are not answered")
     return None
+
+
+def _has_just_left(observed: Observations, past: Explanation) -> bool:
+    """Return whether a node's links may still be up only because they have had no time to fail."""
+    assert observed.snapshot is not None
+    left = past.at or observed.last_seen.get(past.node)  # The record is written with a delay, and Corosync has none.
+    return left is not None and abs(observed.now - left).total_seconds() < observed.snapshot.token_timeout_seconds
 
 
 def _running(observed: Observations, node: ObservedNode, past: Explanation) -> Explanation | None:

@@ -10,7 +10,7 @@ from typing import Final
 from corosyncctl.cluster.quarantine import release_command
 from corosyncctl.cluster.snapshot import VOTING
 from corosyncctl.cluster.verdict import verdict
-from corosyncctl.diagnose.analysis.absence import EXITS, quarantine_history, signs_of_life
+from corosyncctl.diagnose.analysis.absence import EXITS, may_have_quorum, quarantine_history, signs_of_life
 from corosyncctl.diagnose.analysis.cause_words import WORDS
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.vote_advice import DO_NOT, Advice, quorum_advice, removal_advice, to_lower_expected_votes
@@ -213,14 +213,15 @@ def split_brain(observed: Observations) -> Iterator[Finding]:
 
 def second_quorum(observed: Observations, seen: NodeObservations, absent: Collection[Explanation]) -> Iterator[Finding]:
     """Warn if the missing nodes that may be running have enough votes for a quorum of their own, as two_node allows."""
-    votes, ended = seen.view.votes, {explanation.node for explanation in absent if explanation.last.cause in EXITS}
+    votes, absences = seen.view.votes, {explanation.node: explanation for explanation in absent}
+    if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
+        return
     unseen = [
         node
         for node in seen.view.missing
-        if observed.daemon(node.id) is Daemon.UNKNOWN and (node.id not in ended or signs_of_life(observed, node))
+        if observed.daemon(node.id) is Daemon.UNKNOWN
+        and may_have_quorum(observed, node, absences.get(node.id), waits_for_all="wait_for_all" in votes.features)
     ]
-    if not votes or not seen.view.quorate or votes.device_votes or "auto_tie_breaker" in votes.features:
-        return
     needed = 1 if "two_node" in votes.features else sum(node.configured_votes for node in seen.view.nodes) // 2 + 1
     if sum(node.configured_votes for node in unseen) >= needed:
         names = listed(node.name for node in unseen)

@@ -5,13 +5,29 @@ from datetime import timedelta
 
 import pytest
 
+from corosyncctl.cluster.snapshot import Votes
 from corosyncctl.diagnose.analysis.chain import moment
 from corosyncctl.diagnose.analysis.diagnosis import diagnose
+from corosyncctl.diagnose.collect import observe
 from corosyncctl.monitor import overview
 from corosyncctl.monitor.planned_stops import stopped_during
 from corosyncctl.monitor.readings import Reading
 from corosyncctl.monitor.sampler import Membership
-from tests.support.observations import ALL, BACK, EXIT, LATE_TOKEN, LEFT, NOW, START, UNANNOUNCED, case, ids, record, view
+from tests.support.observations import (
+    ALL,
+    BACK,
+    EXIT,
+    LATE_TOKEN,
+    LEFT,
+    NOW,
+    START,
+    UNANNOUNCED,
+    case,
+    ids,
+    record,
+    view,
+    with_handshake,
+)
 
 
 def ago(seconds):
@@ -120,3 +136,45 @@ def test_an_exit_with_an_error_gives_the_reason_and_the_command_for_the_log():
         "journalctl -u corosync",
         "systemctl start corosync",
     ]
+
+
+def survivor_of_two(departure, age, *, handshake, features=("two_node", "wait_for_all")):
+    """n2 left ``age`` seconds ago, and its link is up."""
+    alone = with_handshake(view(2, (1,), (1, 2), votes=Votes(1, 1, 2, None, 0, features), quorate=True), handshake, (2, 0))
+    left = ring(age, 21, "left: 2")
+    lines = {
+        "stop": ((age, "Node 2 was shut down by sysadmin"), left),
+        "silence": ((age + 2, LATE_TOKEN), left, (age, "Failed to receive the leave message. failed: 2")),
+    }
+    return ids(case(alone, ring(999, 9, "joined: 1 2"), *lines[departure]))
+
+
+@pytest.mark.parametrize(
+    ("departure", "age", "handshake", "is_possible"),
+    [
+        ("stop", 1, "established", False),
+        ("stop", 90, "new", False),
+        ("stop", 90, "established", True),
+        ("silence", 1, "established", True),
+        ("silence", 90, "new", True),
+    ],
+)
+def test_a_clean_stop_and_start_of_the_peer_suggest_no_split_brain(departure, age, handshake, is_possible):
+    assert ("split-brain-possible" in survivor_of_two(departure, age, handshake=handshake)) == is_possible
+
+
+def test_a_peer_that_starts_without_wait_for_all_may_have_quorum():
+    assert "split-brain-possible" in survivor_of_two("stop", 90, handshake="new", features=("two_node",))
+
+
+def test_a_daemon_that_exits_while_its_record_is_read_has_not_crashed(tmp_path, monkeypatch):
+    """The record lacks the exit, and the pid file is free by the time that it has been read."""
+    (file := tmp_path / "corosync.conf").write_text(
+        "totem {\nversion: 2\ncluster_name: test\ncrypto_cipher: none\n}\n"
+        f"system {{\nstate_dir: {tmp_path}\nrun_dir: {tmp_path}\n}}\n"
+        "nodelist {\nnode {\nnodeid: 1\nname: localhost\nring0_addr: 127.0.0.1\n}\n}\n"
+    )
+    reads = []
+    monkeypatch.setattr(observe, "recent", lambda _: reads.append(1) or record((99, START), (98, ALL)))
+    monkeypatch.setattr(observe, "_is_locked", lambda _: not reads)
+    assert observe.without_daemon(str(file)).process is True
