@@ -21,7 +21,7 @@ from corosyncctl.config_files.editor import editor
 from corosyncctl.config_files.edits import TOTEM
 from corosyncctl.config_files.files import digest, is_private, read_text
 from corosyncctl.host import cloud, dependents
-from corosyncctl.pacemaker import host_files, reader, stored_cib
+from corosyncctl.pacemaker import host_files, publication, reader, stored_cib
 from corosyncctl.tool import Failed
 from corosyncd.config import source
 from corosyncd.config.load import USERS_DIRECTORY, load
@@ -97,7 +97,7 @@ def inspect(config: str, request: operations.Inspect) -> State:
         unclear_encryption=loaded.unclear_encryption,
         private=is_private(paths[0]),
         cloud=cloud.provider(),
-        workload=dependents.workload(snapshot) if request.workload and snapshot and runs_pacemaker() else None,
+        workload=dependents.workload(publication.read(snapshot)) if request.workload and snapshot and runs_pacemaker() else None,
         pacemaker_stopped=request.probe and snapshot is not None and stored_cib.is_unserved(reader.PATIENT_SECONDS),
         cib=stored_cib.read() if request.details or request.dependents else None,
         pacemaker_files=host_files.read() if request.details or request.dependents else None,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.guard.facts import Dependents
 from corosyncctl.host import dlm, quorum_users, sbd
-from corosyncctl.pacemaker import publication, reader, stored_cib, tools, view
+from corosyncctl.pacemaker import reader, stored_cib, tools, view
+from corosyncctl.pacemaker.publication import Found
 from corosyncctl.pacemaker.workload import Workload
 
 
@@ -28,9 +28,8 @@ def read() -> Dependents:
     )
 
 
-def workload(snapshot: Snapshot, seconds: float = reader.PATIENT_SECONDS) -> Workload:
+def workload(found: Found, seconds: float = reader.PATIENT_SECONDS) -> Workload:
     """Ask the running Pacemaker, and use the background reader's forecast while that is current."""
-    found = publication.read(publication.ring_id(snapshot.representative, snapshot.sequence))
     return with_facts(reader.read(seconds, found.placements, found.workload.outages))
 
 

@@ -98,7 +98,7 @@ class Publisher:
         for is_new in (False, True):
             if self._running and wait([self._running], WAIT_SECONDS if is_new else 0).done:
                 self._placements, self._running = self._running.result(), None
-            if self._placements and self._placements.key == key and now() < self._placements.expires:
+            if self._placements and self._placements.is_current(key):
                 self._problem = next((loss.unknown for loss in self._placements.losses if not loss.is_planned), "")
                 return self._placements.losses
             self._running = self._running or self._pool.submit(_forecast, state, settling, key)

@@ -18,6 +18,7 @@ from typing import BinaryIO, Final, NamedTuple
 
 from coroipc.server.local_group import MONITOR_GROUP
 from corosyncctl.cluster.codec import decode, encode
+from corosyncctl.cluster.snapshot import Snapshot
 from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.pacemaker.workload import Workload
 
@@ -41,6 +42,10 @@ class Placements:
     expires: float
     """When Pacemaker would check its rules again, on the clock of ``now``."""
     losses: Sequence[NodeLoss]
+
+    def is_current(self, key: str) -> bool:
+        """Return whether the scheduler would give the same result for this input now."""
+        return self.key == key and now() < self.expires
 
 
 @dataclass(frozen=True)
@@ -95,8 +100,8 @@ def write(publication: Publication) -> BinaryIO:
     return file
 
 
-def read(ring: str) -> Found:
-    """Return the last reading, if it is current. ``ring`` is the present ring id."""
+def read(snapshot: Snapshot) -> Found:
+    """Return the last reading, if it is recent and from the snapshot's ring."""
     try:
         publication, is_alive = _read()
     except PermissionError:
@@ -110,7 +115,7 @@ def read(ring: str) -> Found:
     is_failing = now() - publication.problem_since > FAILING_SECONDS
     if not is_alive or not 0 <= age <= CURRENT_SECONDS:
         return _outdated(f"has not read Pacemaker for {age:.0f} s" if is_alive else "has exited", is_failing)
-    if publication.ring != ring:
+    if publication.ring != ring_id(snapshot.representative, snapshot.sequence):
         return _outdated("has not read Pacemaker since the membership changed", False)
     return Found(publication.workload, publication.placements, publication.problem if is_failing else "")
 

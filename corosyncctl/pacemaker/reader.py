@@ -24,7 +24,7 @@ from corosyncctl.guard.verdict import NodeLoss
 from corosyncctl.pacemaker import controller, losses, outages, restrictions, software, tools, view
 from corosyncctl.pacemaker.cib import is_true, last_action, state_of
 from corosyncctl.pacemaker.forecast import STOP_SECONDS, state_in
-from corosyncctl.pacemaker.publication import Placements, now
+from corosyncctl.pacemaker.publication import Placements
 from corosyncctl.pacemaker.state import State
 from corosyncctl.pacemaker.workload import Failover, Outage, UncleanNode, Workload
 from corosyncctl.tool import Failed, listed
@@ -76,8 +76,7 @@ def read(seconds: float = PATIENT_SECONDS, known: Placements | None = None, down
     def place(state: State, settling: Collection[str], deadline: Deadline) -> Sequence[NodeLoss]:
         if (
             known
-            and known.key == input_key(state, settling)
-            and now() < known.expires
+            and known.is_current(input_key(state, settling))
             and all(it.is_planned for it in known.losses)
             and not (state.failures and any(obstacle.is_failure for it in known.losses for obstacle in it.obstacles))
         ):

@@ -54,7 +54,8 @@ def _services(*, device: bool) -> tuple[str, ...]:
     """Return the services that stop with the daemon, but that its unit does not start."""
     from corosyncctl.cluster.programs import may_have_pacemaker_cluster
 
-    return ("corosync-qdevice",) * device + ("pacemaker",) * may_have_pacemaker_cluster()
+    needed = {"corosync-qdevice": device, "pacemaker": may_have_pacemaker_cluster()}
+    return tuple(service for service, is_needed in needed.items() if is_needed)
 
 
 def quickly(config: str = "") -> Observations:
@@ -95,16 +96,14 @@ def read_pacemaker(snapshot: Snapshot, *, patient: bool = False, may_ask: bool =
     if runs_pacemaker():
         from corosyncctl.pacemaker import publication
 
-        found = publication.read(publication.ring_id(snapshot.representative, snapshot.sequence))
+        found = publication.read(snapshot)
         if not may_ask or (os.geteuid() and not (found.workload.unknown and is_pacemaker_client())):
             return PacemakerReading(found.workload, reader_failure=found.failure)
         from corosyncctl.host import dependents
         from corosyncctl.pacemaker import reader
 
-        workload = reader.read(
-            reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS, found.placements, found.workload.outages
-        )
-        return PacemakerReading(dependents.with_facts(workload), reader_failure=found.failure)
+        workload = dependents.workload(found, reader.PATIENT_SECONDS if patient else reader.ASK_SECONDS)
+        return PacemakerReading(workload, reader_failure=found.failure)
     if os.environ.get("COROSYNC_INSTANCE"):
         return PacemakerReading()
     is_stopped = may_have_resources = False

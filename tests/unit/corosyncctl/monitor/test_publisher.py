@@ -47,7 +47,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.delenv("COROSYNC_INSTANCE", raising=False)
     monkeypatch.setattr(publication, "FILE", tmp_path / "run/state.json")
     monkeypatch.setattr(publication, "HAD_RESOURCES", tmp_path / "had-resources")
-    for module in (publication, publisher, reader):
+    for module in (publication, publisher):
         monkeypatch.setattr(module, "now", lambda: host.time)
     monkeypatch.setattr(publisher, "_ring", lambda: RING)
     monkeypatch.setattr(publisher, "output_of", lambda *_: str(host.epoch))
@@ -70,7 +70,7 @@ def poll(host, seconds=5):
 
 
 def verdicts():
-    found = publication.read(RING).workload
+    found = publication.read(view()).workload
     return found.unknown or {loss.verdict for loss in found.failover.losses}
 
 
@@ -91,7 +91,7 @@ def test_the_scheduler_runs_only_after_a_change_or_the_recheck_interval(host):
 
 def test_root_uses_the_forecast_only_for_the_same_input(host):
     poll(host)
-    known = publication.read(RING).placements
+    known = publication.read(view()).placements
     assert (reader.read(known=known).running, host.runs) == ({"web": ["n1"]}, 1)
     host.epoch += 1
     reader.read(known=known)
@@ -110,7 +110,7 @@ def test_a_slow_forecast_is_unknown_and_delays_no_reading(host, monkeypatch):
     monkeypatch.setattr(publisher, "WAIT_SECONDS", 0)
     host.epoch += 1
     poll(host)
-    assert (verdicts(), publication.read(RING).workload.running) == ({"unknown"}, {"web": ["n1"]})
+    assert (verdicts(), publication.read(view()).workload.running) == ({"unknown"}, {"web": ["n1"]})
     host.may_finish.set()
     host.publisher._running.result()
     poll(host)
@@ -131,7 +131,7 @@ def test_a_forecast_that_keeps_failing_is_a_finding_until_it_succeeds(host):
 def test_nothing_stale_is_current(host):
     assert ("is not running" in verdicts(), findings()) == (True, [])
     poll(host)
-    assert "since the membership changed" in publication.read("1.ff").workload.unknown
+    assert "since the membership changed" in publication.read(view(sequence=0xFF)).workload.unknown
     host.time += CURRENT_SECONDS + 1
     assert ("for 31 s" in verdicts(), findings()) == (True, [])
     poll(host)
