@@ -3,7 +3,8 @@
 import json
 from typing import Literal, NotRequired, get_args, get_origin, get_type_hints, is_typeddict
 
-from devtools.json_outputs import OUTPUTS, Event
+from devtools.json_outputs import OUTPUTS
+from devtools.json_outputs.diagnosis import Event
 
 
 def deviations(value, kind, path="$"):

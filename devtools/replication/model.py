@@ -79,7 +79,7 @@ def node_of(incarnation):
 
 
 def report(replica):
-    return Report(*replica[:5], len(replica.log), 0, 0, 0)
+    return Report(*replica[:5], len(replica.log), 0, 0, 0)  # type: ignore[call-arg]
 
 
 def describe(step):
@@ -180,7 +180,7 @@ class Model:
 
     def _vote(self, world, node, replica):
         for ballot in (*world.elections, *world.terms):
-            if ballot.voters and node_of(ballot.candidate) != node and self.is_open(*ballot[:3], replica):
+            if ballot.voters and node_of(ballot.candidate) != node and self.is_open(*ballot[:3], replica):  # type: ignore[call-arg]
                 voter = self.promise(replica, ballot)
                 after = self._change(world, node, voter)
                 if isinstance(ballot, Election):
@@ -194,7 +194,7 @@ class Model:
             if election.candidate == replica.incarnation and self.wins(replica, election.promises):
                 for writes in range(min(world.writes, 1) + 1):
                     log = replica.log + (election.epoch,) * writes
-                    term = Term(*election[:3], len(replica.log), log, put((0,) * len(world.replicas), node, len(log)))
+                    term = Term(*election[:3], len(replica.log), log, put((0,) * len(world.replicas), node, len(log)))  # type: ignore[call-arg]
                     after = self._change(world, node, replica._replace(log_epoch=election.epoch, log=log))
                     after = after._replace(terms=world.terms | {term}, writes=world.writes - writes)
                     yield (node, "wins epoch", election.epoch, "and writes", writes), after

@@ -68,7 +68,9 @@ class Owners:
 
         if not world.run(seconds, lambda: state.upgraded and is_tidy()):
             return ["a lock or an ephemeral key has outlived its owner"]
-        kept = [key for key, (process, *when) in self._keys.items() if self._has_lasted(process, *when, world[1])]
+        kept = [
+            key for key, (process, start, history) in self._keys.items() if self._has_lasted(process, start, history, world[1])
+        ]
         world.run(seconds, lambda: state.data.keys() >= set(kept))
         return [f"the ephemeral key {key} has gone before its owner" for key in kept if key not in state.data]
 

@@ -214,7 +214,7 @@ class Trial:
             lab.configure(node, system=NO_REAL_TIME)
         elif self._plan.packages == PACKAGES:
             command = [sys.executable, "-m", "devtools.campaigns.chaos.aged_daemon", "-c", str(node.file)]
-            node.command = lambda *options: [*command, *options]  # type: ignore[method-assign]
+            node.command = lambda *options: [*command, *options]
 
     def _rounds(self, lab: Lab) -> Iterator[Round]:
         """Each round is run and checked before the next one is requested."""

@@ -31,7 +31,7 @@ NUMERIC = {
 }
 CLEAR = {"totem.crypto_cipher": "none", "totem.crypto_hash": "none"}
 UDP = CLEAR | {"totem.transport": "udp", "totem.cluster_name": "bounds"}
-COMPANIONS = {
+COMPANIONS: dict[str, list[dict]] = {
     "totem.knet_compression_level": [{"totem.knet_compression_model": model} for model in COMPRESSION_LEVELS],
     "totem.knet_compression_threshold": [{"totem.knet_compression_model": "zlib"}],
     "totem.max_network_delay": [{"totem.heartbeat_failures_allowed": 2}],
