@@ -121,7 +121,8 @@ def test_quorum_policy_stops_process_with_daemon(pair: Lab) -> None:
 
 @pytest.mark.extensive
 def test_a_stopped_supervisor_leaves_no_key_for_the_watchdog(cluster: Lab, cmap: Cmap) -> None:
-    program = supervised(cluster)
+    # An exiting Python sends no heartbeats and has no handlers, so with a short interval a slow exit would die of the warning.
+    program = supervised(cluster, interval_ms=60 * INTERVAL_MS)
     program.expect("started")
     os.kill(program.supervisor, signal.SIGTERM)
     program.expect("warned")
