@@ -27,6 +27,8 @@ def main(arguments: list[str] | None = None) -> int:
         os.environ["COROSYNC_INSTANCE"] = chosen.instance
     if not words or (words[0].startswith("-") and words[0] not in ("-h", "--help")):
         words.insert(0, "status")
+    if arguments is None and set(words) <= {"status", "--json"} and sys.version_info >= (3, 15):
+        sys.set_lazy_imports("all")  # Other commands can run for so long that an upgrade replaces the modules meanwhile.
     with needs("ctl"):
         options = parse(words)
     with outliving_terminal() if words[0] in MULTI_STEP else nullcontext():

@@ -1,6 +1,7 @@
 """A start and the frequent commands import only what they need, and a running daemon imports nothing."""
 
 import re
+import subprocess
 import sys
 from collections import Counter
 
@@ -102,3 +103,15 @@ def test_command_imports_only_what_it_uses(cluster, customize, words, unused):
     customize(TRACE)
     done = cluster[1].run(sys.executable, "-m", *words)
     assert modules(done.stderr) & {"libcmap", "asyncio", "msgpack", "rich", "structlog", "yaml", *unused} == {"libcmap"}
+
+
+@pytest.mark.parametrize(
+    ("line", "is_brief"),
+    [("", True), ("status --json", True), ("status --watch --help", False), ("restart --help", False), ("serve --help", False)],
+)
+def test_only_a_brief_command_imports_lazily(line, is_brief):
+    """An upgrade can replace the files while the others run. Python 3.14 and earlier have no lazy imports."""
+    mode = "getattr(sys, 'get_lazy_imports', lambda: 'normal')()"
+    program = f"import atexit, sys; atexit.register(lambda: print({mode})); from corosyncctl.__main__ import main; main()"
+    done = subprocess.run([sys.executable, "-c", program, "--instance=absent", *line.split()], capture_output=True, text=True)
+    assert done.stdout.split()[-1] == ("all" if is_brief and sys.version_info >= (3, 15) else "normal"), done.stderr
