@@ -51,7 +51,8 @@ class Host:
         self.state, self.name = state, name
         self.agents = {name_of(it): it.get("resource_agent", "").replace("::", ":") for it, _ in state.resources}
         """The standard, provider and type of each resource's agent."""
-        absent = {name: agent for name, agent in self.agents.items() if name not in state.active_on(self.name)}
+        active = set(state.active_on(self.name))
+        absent = {name: agent for name, agent in self.agents.items() if name not in active}
         named = (state.parameters(it).get(_MOUNT_POINTS.get(agent.split(":")[-1], "")) for it, agent in absent.items())
         self.storage = ["/"] if any(map(_OTHER_STORAGE.search, absent.values())) else [path for path in named if path]
         """The paths that resources provide, and have not provided here."""

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from copy import deepcopy
 from functools import cached_property
 from typing import Final
 from xml.etree.ElementTree import Element
 
 from corosyncctl.cluster.credentials import cut
 from corosyncctl.guard.facts import Failure, Role
-from corosyncctl.pacemaker.cib import name_of, pairs, properties, state_of
+from corosyncctl.pacemaker.cib import name_of, pairs, properties, remove, state_of
 
 MARK: Final = "allow-outage"
 """The id of the tag that lists the resources that may be down while their node is. crmsh would warn of a meta-attribute."""
@@ -172,6 +173,13 @@ class State:
         target = self._by_id.get(element.get("id-ref", ""), element)
         copy = Element(target.tag, target.attrib | element.attrib)  # A reference may rename a pair.
         copy.extend(self._resolved(child, depth - 1) if depth else child for child in target)
+        return copy
+
+    @cached_property
+    def cib_without_history(self) -> Element:
+        """A copy of the CIB without the resources' actions, which are most of it, and which a tool must otherwise interpret."""
+        copy = deepcopy(self.cib)
+        remove(copy, lambda element: element.tag == "lrm")
         return copy
 
     def is_in_bundle(self, resource: str) -> bool:

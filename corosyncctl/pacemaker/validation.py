@@ -50,7 +50,7 @@ def validate(host: Host, resource: str) -> Checked:
         return Checked(doubt="only root can run its agent")
     if device := missing_device(host, resource):
         return Checked(f"its device {device} is missing")
-    with copy_of(host.state.cib) as file:
+    with copy_of(host.state.cib_without_history) as file:
         command = ("env", f"CIB_file={file}", *_CONFINED, "crm_resource", "--validate", f"--resource={resource}")
         status, output = run(*command, seconds=VALIDATE_SECONDS)
     if status == -1:

@@ -3,7 +3,7 @@
 import json
 import os
 from dataclasses import replace
-from xml.etree.ElementTree import fromstring
+from xml.etree.ElementTree import fromstring, parse
 
 import pytest
 
@@ -260,3 +260,18 @@ def test_a_node_with_only_its_own_controller_gets_a_remark(agents, remarks):
 )
 def test_a_device_gets_the_time_of_a_real_fence(parameters, seconds):
     assert fence_devices.seconds_for(host(**parameters).state, "web") == seconds
+
+
+def test_an_agent_validates_without_the_history_of_all_resources(monkeypatch):
+    """Otherwise doctor's time grows with the square of their number."""
+    spare, seen = host("ocf:heartbeat:nginx"), []
+    spare.state.cib.append(fromstring("<status><node_state><transient_attributes/><lrm/></node_state></status>"))
+
+    def run(*command, seconds):
+        seen.extend(element.tag for element in parse(command[1].removeprefix("CIB_file=")).iterfind("status/node_state/*"))
+        return 0, ""
+
+    monkeypatch.setattr(validation, "run", run)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    assert (validation.validate(spare, "web"), seen) == (Checked(), ["transient_attributes"])
+    assert spare.state.cib.find("status/node_state/lrm") is not None
