@@ -94,6 +94,9 @@ def operated(nodes=3, spare=0, links=2, upstream=(), totem=None, **sections):
             node.run("sh", "-ec", "test ! -d /etc/pacemaker || mount -t tmpfs -o mode=755 tmpfs /etc/pacemaker")
             # This host's cloud provider must not choose the timers of setup.
             node.run("sh", "-ec", "test ! -d /sys/class/dmi || mount -t tmpfs tmpfs /sys/class/dmi")
+            # With pcs or crmsh on this host, setup would write corosync.conf instead of YAML.
+            for program in filter(None, map(shutil.which, ("pcs", "crm"))):
+                node.run("mount", "--bind", "/dev/null", program)
         yield Operated(lab)
 
 

@@ -16,6 +16,9 @@ from tests.interop import busy_port
 
 pytestmark = pytest.mark.interop
 
+ON_IDLE_HOST = [pytest.mark.extensive, pytest.mark.alone]
+"""The recipes count the replies within 3 s, and on an overloaded host ping sends too few requests."""
+
 
 def recipe_ping(tool):
     """Return the command that Pacemaker's ping agent makes of the manual's recipe."""
@@ -25,7 +28,7 @@ def recipe_ping(tool):
 
 
 @pytest.mark.parametrize("kind", ["raw", "datagram"])
-@pytest.mark.parametrize("tool", [None, *(pytest.param(tool, marks=pytest.mark.extensive) for tool in recipe.TOOLS)])
+@pytest.mark.parametrize("tool", [None, *(pytest.param(tool, marks=ON_IDLE_HOST) for tool in recipe.TOOLS)])
 def test_the_pings_of_the_heuristic_and_the_recipes_pass_on_a_busy_port(kind, tool):
     with Lab(2, namespaces=True) as lab:
         busy_port.use_ping_sockets(lab[1], kind)
