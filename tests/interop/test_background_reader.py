@@ -10,12 +10,10 @@ from random import Random
 
 import pytest
 
-from corosyncctl.commands.install import items
 from corosyncctl.pacemaker.publication import FILE, UNIT
 from corosynclab import wait_until
 from devtools.campaigns.plugs.administrator import Administrator
 from devtools.campaigns.plugs.site import PASSWORD_FILE, site
-from devtools.hosts.systemd import write_files
 from tests.support.browser import chromium
 
 pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(1800)]
@@ -72,12 +70,7 @@ def cluster(tmp_path):
     """Yield the administrator and the views of two nodes. The service runs on node2."""
     with site(print, tmp_path) as hosts, ExitStack() as stack:
         for host in (hosts.hosts[1], hosts.hosts[2]):
-            wanted = (it for it in items(host.folder, openrc=False) if UNIT in it.content or it.path.name == UNIT)
-            write_files(
-                host.folder / "units",
-                {str(it.path).partition("/system/")[2]: it.content for it in wanted if "/system/" in str(it.path)},
-            )
-            host.run("groupadd", "--system", "--force", "corosync-monitor")
+            host.install_reader()
         administrator = Administrator(hosts, Random(0))
         administrator.set_up("two_node")
         administrator.settle()

@@ -4,9 +4,11 @@ import shutil
 from contextlib import ExitStack, contextmanager, suppress
 from xml.etree import ElementTree
 
+from corosyncctl.commands.install import items
+from corosyncctl.pacemaker.publication import UNIT
 from corosyncd.config.packaged_example import is_packaged_example
 from corosynclab import Lab, LabError
-from devtools.hosts.systemd import SystemdHost
+from devtools.hosts.systemd import SystemdHost, write_files
 from devtools.lab.operated import Operated
 from devtools.stack.installation import AGENTS, missing_packages, write_cib
 
@@ -37,6 +39,14 @@ class Host(SystemdHost):
             shutil.copy(EXAMPLE, self.folder / "etc")
             write_cib(self, EXAMPLE_CIB)
             self.systemctl("enable", "corosync", "pacemaker")
+
+    def install_reader(self):
+        """Add the background reader's unit, and the drop-in with which Pacemaker starts it."""
+        wanted = (it for it in items(self.folder, openrc=False) if UNIT in it.content or it.path.name == UNIT)
+        files = {str(it.path).partition("/system/")[2]: it.content for it in wanted if "/system/" in str(it.path)}
+        write_files(self.folder / "units", files)
+        self.run("groupadd", "--system", "--force", "corosync-monitor")
+        self.systemctl("daemon-reload")
 
     def start_example(self):
         """Wait until it runs, because Pacemaker can hang if it is stopped while it is still starting its daemons."""
