@@ -37,6 +37,7 @@ _CONTROLLER_AGENTS: Final = re.compile(
     r"fence_(amt|drac|idrac|ilo|imm|ipmilan|irmc|openbmc|redfish|rs[ab]$)|external/(ipmi|riloe)"
 )
 """The agents for a host's own management controller."""
+_PARENTS: Final = ("group", "clone", "master", "bundle")
 
 
 class Device(NamedTuple):
@@ -74,11 +75,14 @@ def _device(state: State, located: State | None, name: str, instances: Sequence[
     started_on = {node.get("name", "") for instance in working for node in instance.iterfind("node")}
     failed_starts = [failure for failure in state.failed_starts if failure.resource == name and failure.node not in started_on]
     tried = {*started_on, *(failure.node for failure in failed_starts)}
-    holders = state.cib.iterfind("configuration/resources//*[@id]")
-    names = {holder.get("id", "") for holder in holders if any(part.get("id") == name for part in holder.iter("primitive"))}
-    allowed = {*state.online_members} if located is None else _banned_nodes(located, names)
-    users = [node for node in state.online_members if node in tried | (allowed - _banned_nodes(state, names))]
+    names = {name, *(parent.get("id", "") for kind in _PARENTS for parent in state.cib.iter(kind) if _contains(parent, name))}
+    allowed = ({*state.online_members} if located is None else _banned_nodes(located, names)) - _banned_nodes(state, names)
+    users = [node for node in state.online_members if node in tried or node in allowed]
     return Device(name, agent.removeprefix("stonith:"), _targets(state, name, agent), users, started_on, failed_starts)
+
+
+def _contains(parent: Element, resource: str) -> bool:
+    return any(primitive.get("id") == resource for primitive in parent.iter("primitive"))
 
 
 def _targets(state: State, name: str, agent: str) -> Collection[str] | None:
