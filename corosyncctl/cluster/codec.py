@@ -31,6 +31,8 @@ class Malformed(ValueError):
 
 def encode(value: Any) -> Any:
     """Return a value's JSON form. An optional field that is None is omitted."""
+    if type(value) in (str, int):
+        return value
     if hasattr(value, "as_json"):
         return value.as_json()
     if dataclasses.is_dataclass(value):
@@ -50,6 +52,8 @@ def decode(kind: type[T], data: object) -> T:
 
 
 def _decode(kind: Any, data: Any, path: str) -> Any:
+    if kind is str and type(data) is str:
+        return data
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is UnionType:
         if type(data) in arguments:

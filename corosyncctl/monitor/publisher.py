@@ -31,7 +31,8 @@ from corosyncctl.startup import collect_as_usual, command_line
 from corosyncctl.tool import Failed, printable
 from libquorum import Quorum, QuorumNotification, Track
 
-POLL_SECONDS: Final = 5.0
+POLL_SECONDS: Final = 10.0
+"""Most of the reader's CPU time is the three tools of each poll. An outage can need two polls, and must show within 30 s."""
 EXAMINE_SECONDS: Final = 15.0
 """The time for one reading, apart from the forecast."""
 WAIT_SECONDS: Final = 5.0
@@ -42,7 +43,7 @@ RETRY_SECONDS: Final = 60
 """When a forecast that has failed is repeated."""
 RECHECK_SECONDS: Final = 900
 """The default of cluster-recheck-interval, after which a rule about the time may have another result."""
-ABSENT_POLLS: Final = 3
+ABSENT_POLLS: Final = 2
 """The reader exits once Pacemaker has been absent for this many polls."""
 _VERSION: Final = ("cibadmin", "--query", "--xpath=/cib", "--no-children")
 _HISTORY: Final = ("stonith_admin", "--history=*", "--output-as=xml")
