@@ -57,7 +57,9 @@ class Cluster:
             host.systemctl("enable", "pacemaker")
         nodes = " ".join(f"{host.name}={host.node.address}" for host in self.members)
         self.shell(f"corosyncctl setup --name bench {nodes}{' --two-node' if len(self.members) == 2 else ''}")
-        self.shell("corosyncctl start --all; crm_attribute --name load-threshold --update 10000%")
+        self.shell("corosyncctl start --all")
+        # The hosts share this machine's load, so each would throttle itself, and together they would overload it.
+        self.shell("crm_attribute --name load-threshold --update 10000%; crm_attribute --name batch-limit --update 6")
         for host in self.members:
             create(self.first, "resources", fence_device(f"fence-{host}", host.name, 60, port=host.name))
         self.server = self.first.node.popen(*self._environment, "corosyncctl", "serve")
