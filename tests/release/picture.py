@@ -40,4 +40,4 @@ def retake():
         with first.node.network(), chromium(Path(folder, "profile")) as page:
             page.call("Page.navigate", url="http://127.0.0.1:9665/")
             shows(page, "web on node1", "node2 is in standby", "Link 1 to node2 is down")
-            page.screenshot(CHECKOUT / "docs/images/page.png", 1280, 420)
+            page.screenshot(CHECKOUT / "docs/images/page.png", 1280, 370)
