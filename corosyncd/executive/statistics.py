@@ -78,7 +78,7 @@ class Snapshots:
         wanted = prefix if prefix.endswith(WITH_SIBLINGS) else ""
         fresh = not wanted and not self._outdated and now - self._collected_at <= SNAPSHOT_AGE
         if fresh or not _concerns_engines(prefix) or len(self._waiting) + len(self._later) >= WAITING_LIMIT:
-            self._reply(request, now)
+            self._reply(request, now, self._of_engines)
             return
         if self._waiting and (self._outdated or self._asked_for not in ("", wanted)):
             self._later.append(request)
@@ -125,13 +125,13 @@ class Snapshots:
         """Invalidate the engines' counters."""
         self._outdated = True
 
-    def _reply(self, request: _Request, now: float) -> None:
+    def _reply(self, request: _Request, now: float, of_engines: Values) -> None:
         values: Values = {}
-        for part in self._parts(request.prefix, now):
+        for part in self._parts(request.prefix, now, of_engines):
             values |= _siblings(request.prefix, part) if request.prefix.endswith(WITH_SIBLINGS) else part
         request.engine.send(Statistics(request.token, values))
 
-    def _parts(self, wanted: str, now: float) -> list[Values]:
+    def _parts(self, wanted: str, now: float, of_engines: Values) -> list[Values]:
         """Return the parts that can have keys under ``wanted``. The executive's own are read again if they are too old."""
         parts = []
         for prefix, read in self._own().items():
@@ -140,7 +140,7 @@ class Snapshots:
                     self._own_parts[prefix] = now, read()
                 parts.append(self._own_parts[prefix][1])
         if _concerns_engines(wanted):
-            parts.append(self._of_engines)
+            parts.append(of_engines)
         return parts
 
     def _finish_if_complete(self, now: float) -> None:
@@ -155,12 +155,10 @@ class Snapshots:
         if self._asked_for:
             # Requests beyond WAITING_LIMIT get the part at any age.
             self._of_engines |= {name: value for name, value in values.items() if name in self._of_engines}
-            for request in waiting:
-                request.engine.send(Statistics(request.token, _siblings(self._asked_for, values)))
         else:
             self._of_engines, self._collected_at = values, now
-            for request in waiting:
-                self._reply(request, now)
+        for request in waiting:
+            self._reply(request, now, values)
         self._serve_later(now)
 
     def _serve_later(self, now: float) -> None:

@@ -120,3 +120,12 @@ def test_snapshot_asks_for_no_missing_statistic(node, monkeypatch):
         assert set(asked) - {entry.key for entry in reader.statistics.iterate()} == set()
     finally:
         reader.close()
+
+
+def test_every_listed_statistic_can_be_read_alone(node):
+    """The reader is not the lister, whose reads would use its listing. Other tests' connections may close meanwhile."""
+    with node.connect(Cmap, Map.STATS) as lister, node.connect(Cmap, Map.STATS) as reader:
+        keys = [key for key, _ in lister.items() if not key.startswith("stats.ipcs.service")]
+        assert "stats.services.dropped.short" in keys
+        for key in keys:
+            reader.get(key)
