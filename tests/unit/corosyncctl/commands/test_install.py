@@ -9,6 +9,7 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -241,3 +242,15 @@ def test_the_cleaning_of_tmp_spares_the_link_of_every_service():
 def test_a_command_collects_garbage_although_its_launcher_has_disabled_that():
     program = "import gc; gc.disable(); from corosyncctl.startup import command_line; command_line(None); print(gc.isenabled())"
     assert subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout == "True\n"
+
+
+@pytest.mark.parametrize(("remove", "verb"), [(False, "try-restart"), (True, "stop")])
+def test_a_running_server_does_not_outlast_its_software(monkeypatch, remove, verb):
+    commands = []
+    monkeypatch.setattr(install_command, "_plan", lambda *_, **__: [])
+    monkeypatch.setattr(install_command, "load", lambda: SimpleNamespace(unclear_encryption=""))
+    monkeypatch.setattr(install_command, "create_accounts", lambda **_: None)
+    monkeypatch.setattr(install_command.shutil, "which", str)
+    monkeypatch.setattr(install_command.subprocess, "run", lambda command, **_: commands.append(command[-2:]))
+    assert main(["install", "--yes", *(["--remove"] if remove else [])]) == 0
+    assert [verb, "corosync-serve.service"] in commands
