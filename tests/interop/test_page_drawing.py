@@ -24,7 +24,7 @@ from tests.support.checkout import ROOT
 from tests.support.live_page import shows
 from tests.support.observations import ALL, BACK, LEFT, NOW, START, UNANNOUNCED, case, changed, record, view
 
-pytestmark = [pytest.mark.interop, pytest.mark.extensive, pytest.mark.timeout(200)]
+pytestmark = [pytest.mark.interop, pytest.mark.timeout(200)]
 
 SCREENSHOTS = Path("build/screenshots")
 TYPES = {"html": "text/html", "js": "text/javascript", "css": "text/css"}
@@ -200,7 +200,7 @@ def test_nodes_that_join_a_restarted_daemon_one_by_one_were_not_missing(site):
 def test_a_stale_table_has_no_numbers_of_findings_and_does_not_end_now(site):
     marks, axis = "document.querySelectorAll('table .mark').length", "document.querySelector('.axis').lastChild.innerText"
     site.read(DEGRADED)
-    site.open("does not show Pacemaker's resources")
+    site.open("n3 is not a member")
     assert (site.page.evaluate(marks), site.page.evaluate(axis)) == (1, "now")
     site.sampler._error = sampling.DENIED
     shows(site.page, "stale")
@@ -261,7 +261,7 @@ def test_the_focus_stays_with_its_command_when_the_findings_change(site, monkeyp
     def show(*nodes):
         monkeypatch.setattr(overview, "diagnose", lambda _: SimpleNamespace(findings=list(map(finding, nodes))))
         site.read(DEGRADED, 1)
-        wait_until(lambda: re.findall(r"n(\d) is missing", site.page.text()) == list(map(str, nodes)), "the findings")
+        wait_until(lambda: re.findall(r"n(\d) is missing\.", site.page.text()) == list(map(str, nodes)), "the findings")
         return site.page.evaluate("document.activeElement.ariaLabel ?? ''")
 
     site.read(DEGRADED)

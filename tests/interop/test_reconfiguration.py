@@ -1,4 +1,4 @@
-"""Reloads beside upstream nodes and under Pacemaker, and short runs of tests/campaigns/test_reconfigure.py."""
+"""Reloads beside upstream nodes and under Pacemaker, and with every number at its bound."""
 
 import json
 import sys
@@ -21,11 +21,6 @@ pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
 CTL = (sys.executable, "-m", "corosyncctl")
 WAITS = ("token", "token_coefficient", "token_retransmit", "token_retransmits_before_loss_const", "join", "consensus")
 """Each is tested alone by the campaign. At their bounds together, they leave no way to recover from one late packet."""
-
-
-@pytest.mark.extensive
-def test_random_edits_have_the_same_results_as_upstream():
-    differential.run(seed=1, steps=6)
 
 
 @pytest.mark.parametrize("upstream", series([(2, 4), (3,), ()]))
