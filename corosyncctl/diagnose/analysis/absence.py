@@ -103,7 +103,8 @@ def signs_of_life(observed: Observations, node: ObservedNode) -> bool:
 def may_have_quorum(observed: Observations, node: ObservedNode, absence: Explanation | None, *, waits_for_all: bool) -> bool:
     """Return whether a missing node that was not asked may run a ring of its own, and take its votes to it.
 
-    That is ruled out by a recorded exit, unless the daemon has started again. Under wait_for_all, it then has to join first.
+    That is ruled out by a recorded exit, unless the daemon has started again. Under wait_for_all, it then has to join first,
+    so the seconds in which it is joining do not count. An administrator's cancel_wait_for_all there cannot be seen from here.
     """
     if absence is None:
         return True
