@@ -87,3 +87,9 @@ def test_switch_outage_has_no_culprit_on_any_node(culprits, expected):
     views = [view(name=EXPLAIN)._replace(data={"explanations": [account | {"culprits": each}]}) for each in culprits]
     observed = Observed(views, dict.fromkeys(members, State(8, members, True, False)), True, set(members), set(), 0.0)
     assert {each.verdict for each in Judge(incident, observed).shortcomings()} == expected
+
+
+def test_no_incident_reloads_the_file_that_it_calls_not_reloaded():
+    kinds = {cause.kind for cause in incidents.incident(616171).causes}
+    assert Kind.RELOAD in kinds
+    assert Mistake.NOT_RELOADED not in kinds

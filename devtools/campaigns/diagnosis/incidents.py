@@ -121,7 +121,7 @@ def incident(seed: int) -> Incident:
     ]
     # Mistakes on half of the nodes would leave open which half is right.
     for node in random.sample(spared, min(mistaken, len(spared), max(1, (len(cluster.nodes) - 1) // 2))):
-        kind = random.choice([kind for kind in Mistake if _applies(kind, cluster, mistakes)])
+        kind = random.choice([kind for kind in Mistake if _applies(kind, cluster, mistakes, faults)])
         mistakes.append(Cause(kind, tuple(cluster.nodes) if kind is Mistake.ARBITER_STOPPED else (node,)))
     layout = Layout(conf=_half(random, cluster.nodes))
     return Incident(
@@ -164,7 +164,9 @@ def _first_faults(scenario: Scenario, ring: Ring, count: int) -> list[Fault]:
     return sorted((fault for each in list(repeated.values())[:count] for fault in each[:REPEATS]), key=lambda fault: fault.at)
 
 
-def _applies(kind: Mistake, cluster: Cluster, earlier: list[Cause]) -> bool:
+def _applies(kind: Mistake, cluster: Cluster, earlier: list[Cause], faults: list[Fault]) -> bool:
+    if kind is Mistake.NOT_RELOADED:  # Any node's reload would put the file in force.
+        return all(fault.kind is not Kind.RELOAD for fault in faults)
     if kind in (Mistake.DEVICE_STOPPED, Mistake.ARBITER_STOPPED):
         return cluster.has_device
     if kind in (Mistake.CLUSTER_NAME, Mistake.NODE_LIST):  # The arbiter would refuse the node, which is a second fault.
