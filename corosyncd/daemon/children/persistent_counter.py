@@ -25,6 +25,8 @@ from corosyncd.log.api import Logger
 from corosyncd.totem.wire import MAXIMUM_RING_SEQUENCE
 
 _LARGEST_NUMBER = 8
+LARGEST_RING_ID = MAXIMUM_RING_SEQUENCE - 2
+"""A starting node takes the next number, and its first ring needs one above that."""
 EXIT_RING_STORE = 21
 """Exit status of a daemon that cannot store the ring sequence number."""
 
@@ -80,7 +82,7 @@ class CounterFile:
 def ring_sequence(state_directory: Path, node_id: int) -> CounterFile:
     """Return the file that stores the sequence number of the node's last ring."""
     path = state_directory / f"ringid_{node_id}"
-    return CounterFile("ring id", path, struct.Struct("=Q"), MAXIMUM_RING_SEQUENCE)
+    return CounterFile("ring id", path, struct.Struct("=Q"), LARGEST_RING_ID)
 
 
 def highest_expected_votes(state_directory: Path) -> CounterFile:

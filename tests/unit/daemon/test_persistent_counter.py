@@ -41,14 +41,14 @@ def test_a_file_of_another_length_counts_as_zero(tmp_path: Path, content: bytes)
     assert stored.path.read_bytes() == bytes(4)
 
 
-def test_every_ring_id_that_the_protocol_takes_can_be_read_again(tmp_path: Path) -> None:
+def test_every_ring_id_that_a_ring_can_follow_can_be_read_again(tmp_path: Path) -> None:
     stored = ring_sequence(tmp_path, 7)
-    stored.path.write_bytes(struct.pack("=Q", MAXIMUM_RING_SEQUENCE))
-    assert stored.load() == MAXIMUM_RING_SEQUENCE
+    stored.path.write_bytes(struct.pack("=Q", MAXIMUM_RING_SEQUENCE - 2))
+    assert stored.load() == MAXIMUM_RING_SEQUENCE - 2
 
 
 def test_a_ring_id_that_no_ring_can_follow_is_refused_by_name(tmp_path: Path) -> None:
-    stored, number = ring_sequence(tmp_path, 7), MAXIMUM_RING_SEQUENCE + 1
+    stored, number = ring_sequence(tmp_path, 7), MAXIMUM_RING_SEQUENCE - 1
     stored.path.write_bytes(struct.pack("=Q", number))
     with pytest.raises(StoreError, match=rf"ringid_7 holds {number}.*remove the file"):
         stored.load()
