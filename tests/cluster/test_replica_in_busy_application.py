@@ -52,6 +52,7 @@ def start_group(stack, lab, node, folder):
 
     Any replica can win a new group's elections, if its disk is the fastest. So the server replaces a replica of a running group,
     which makes it a follower. On node 1, it then takes over from the leader, while it alone has the newest log.
+    Rarely, a second election follows in which the logs are level. If another replica wins that, the server takes over again.
     """
 
     def open_replica(number):
@@ -65,7 +66,7 @@ def start_group(stack, lab, node, folder):
         replica.set("continued", b"", DEADLINE)
     get = start_server(stack, lab[node], folder / "volume")
     assert not get("/write/joined")["leads"]
-    if node == 1:
+    for _ in range(5 if node == 1 else 0):
         follower, leader = sorted(others, key=lambda number: others[number].status.is_leader)
         others[follower].close()
         get("/write/ahead")
@@ -73,6 +74,8 @@ def start_group(stack, lab, node, folder):
         for number in (follower, leader):
             others[number] = open_replica(number)
             others[number].set("returned", b"", DEADLINE)
+        if get("/write/settled")["leads"]:
+            break
     return others[2], get
 
 
