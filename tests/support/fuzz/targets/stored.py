@@ -35,7 +35,8 @@ class StoredTarget:
         path = Path(f"/proc/self/fd/{self._file}")
         self._files = tuple(replace(stored, path=path) for stored in (ring_sequence(path, NODE), highest_expected_votes(path)))
         self._parameters = derive({}, 1)
-        numbers = (0, 8, 1 << 32, 1 << 62, 1 << 63, *range(MAXIMUM_RING_SEQUENCE - 2, MAXIMUM_RING_SEQUENCE + 2), (1 << 64) - 1)
+        boundary = range(MAXIMUM_RING_SEQUENCE - 2, MAXIMUM_RING_SEQUENCE + 2)
+        numbers = (0, 8, 1 << 32, (1 << 62) - 5, (1 << 62) - 4, 1 << 62, 1 << 63, *boundary, (1 << 64) - 1)
         self.seeds = [b"\0" + number.to_bytes(8, "little") for number in numbers] + [
             b"\1" + bytes((5, 0, 0, 0)),
             b"\1\xff\xff\xff\xff",
