@@ -1,12 +1,15 @@
 """The judge must catch each kind of wrong view, or a perfect score would mean nothing."""
 
+from functools import partial
+from unittest.mock import Mock
+
 import pytest
 
 from devtools.campaigns.compare.scenario import Cluster, Network
 from devtools.campaigns.diagnosis import incidents
 from devtools.campaigns.diagnosis.causes import Cause, Mistake, Situation
 from devtools.campaigns.diagnosis.judge import Judge, Verdict
-from devtools.campaigns.diagnosis.stage import Observed, State
+from devtools.campaigns.diagnosis.stage import Observed, Stage, State
 from devtools.campaigns.diagnosis.views import EXPLAIN, View
 from devtools.campaigns.plan import Fault, Kind
 
@@ -93,3 +96,13 @@ def test_no_incident_reloads_the_file_that_it_calls_not_reloaded():
     kinds = {cause.kind for cause in incidents.incident(616171).causes}
     assert Kind.RELOAD in kinds
     assert Mistake.NOT_RELOADED not in kinds
+
+
+@pytest.mark.parametrize(("outages", "collections"), [((0, 0), 1), ((0, 1, 1, 1), 2)])
+def test_the_views_are_collected_again_if_a_link_went_down_meanwhile(outages, collections):
+    stage = Mock(
+        incident=incidents.incident(616168), _nodes=[Mock(number=1, logged=Mock(side_effect=outages))], _is_starting=False
+    )
+    stage._link_outages = partial(Stage._link_outages, stage)
+    assert Stage.observe(stage).steady
+    assert stage._collect.call_count == collections

@@ -42,7 +42,7 @@ POLL_SECONDS: Final = 0.5
 STEADY_SECONDS: Final = 2.0
 ANSWER_SECONDS: Final = 1.0
 ATTEMPTS: Final = 3
-"""The views are collected again if a daemon's state changed meanwhile."""
+"""The views are collected again if a daemon's state changed meanwhile, or a link went down."""
 CONFIG_VERSION: Final = 5
 UPSTREAM_LOG: Final = {"to_logfile": "yes", "logfile": "/var/log/corosync/corosync.log"}
 _PLAIN: Final = {"crypto_cipher": "none", "crypto_hash": "none"}
@@ -384,12 +384,18 @@ class Stage:
             node.number for node in hosts if node is not asker and any(_cuts(each, asker, node) for each in cuts)
         }
         self._install_ssh(unreachable)
+        links_may_flap = any(cause.nature.restless for cause in causes)
         for _ in range(ATTEMPTS):
-            before = self._states()
+            before, outages = self._states(), self._link_outages()
             collected = self._collect(hosts, asker)
-            if (steady := self._states() == before) or self._is_starting:
+            steady = self._states() == before
+            if self._is_starting or (steady and (links_may_flap or self._link_outages() == outages)):
                 break
         return Observed(collected, before, steady, self._departed, unreachable, self._lag)
+
+    def _link_outages(self) -> int:
+        """Count the links that have gone down. Slight loss can take one down for a moment, which some views then rightly show."""
+        return sum(node.logged("is down") for node in self._nodes)
 
     @property
     def _is_starting(self) -> bool:
